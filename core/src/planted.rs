@@ -75,11 +75,35 @@ pub enum Planted {
     B77,
     /// A follower says that an offset past its own high watermark is out of range.
     B80,
+    /// Producer state is not rebuilt from the log on a follower or after a restart, so a retry is appended again.
+    B53,
+    /// A batch that leaves a gap in its producer's sequence is accepted.
+    B55,
+    /// A duplicate batch is acknowledged with the offset of the producer's latest batch instead of its own.
+    B56,
+    /// A new active controller allocates producer id blocks that were already allocated.
+    B57,
+    /// A coordinator serves requests before it has loaded its partition.
+    B66,
+    /// A member receives its target assignment before the previous owners have revoked those partitions.
+    B67,
+    /// A rebalance waits for a pending member that never joins, with no timer armed.
+    B69,
+    /// Replay drops an offset commit that no record of its group precedes.
+    B70,
+    /// Offsets expire by their commit time although the group still has members.
+    B72,
+    /// A coordinator responds when its records are appended, before they are committed.
+    B73,
+    /// An offset commit is accepted from an unknown member or a stale generation.
+    B73c,
+    /// The producer bumps its epoch and renumbers batches that may already be stored.
+    B78,
 }
 
 impl Planted {
     /// All bugs that can be planted.
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 46] = [
         Self::B01,
         Self::B03,
         Self::B04,
@@ -114,6 +138,18 @@ impl Planted {
         Self::B76,
         Self::B77,
         Self::B80,
+        Self::B53,
+        Self::B55,
+        Self::B56,
+        Self::B57,
+        Self::B66,
+        Self::B67,
+        Self::B69,
+        Self::B70,
+        Self::B72,
+        Self::B73,
+        Self::B73c,
+        Self::B78,
     ];
 
     /// Returns the catalogue id.
@@ -154,6 +190,18 @@ impl Planted {
             Self::B76 => "B76",
             Self::B77 => "B77",
             Self::B80 => "B80",
+            Self::B53 => "B53",
+            Self::B55 => "B55",
+            Self::B56 => "B56",
+            Self::B57 => "B57",
+            Self::B66 => "B66",
+            Self::B67 => "B67",
+            Self::B69 => "B69",
+            Self::B70 => "B70",
+            Self::B72 => "B72",
+            Self::B73 => "B73",
+            Self::B73c => "B73c",
+            Self::B78 => "B78",
         }
     }
 }
