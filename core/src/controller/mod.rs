@@ -9,6 +9,7 @@
 
 mod batch_size;
 pub mod decide;
+pub(crate) mod features;
 pub mod image;
 mod machine;
 pub mod messages;
@@ -17,6 +18,7 @@ pub(crate) mod refusal;
 mod request;
 mod sessions;
 
+pub(crate) use self::features::Capability;
 pub use self::{
     machine::Controller,
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},

@@ -1,6 +1,6 @@
 //! The APIs this crate knows: keys, versions, listeners, header versions.
 
-use super::messages::ApiVersion;
+use super::{messages::ApiVersion, table::from_table};
 
 /// The listeners on which an API is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,10 +50,14 @@ pub struct ApiSpec {
     scope: Scope,
 }
 
+/// The first flexible version of an API that has none.
+const NEVER: i16 = i16::MAX;
+
 macro_rules! apis {
-    ($($(#[$doc:meta])* $name:ident = $key:literal:
-        $min:literal..=$max:literal, advertised from $advertised:literal,
-        flexible from $flexible:literal, $scope:ident;)*) => {
+    ($($(#[$doc:meta])* $name:ident = $key:literal [
+        $min:literal..=$max:literal, flexible from $flexible:expr, $scope:ident
+        $(, advertised from $advertised:literal)?
+    ];)*) => {
         /// An API that this crate serves; the value is Kafka's key.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
@@ -89,7 +93,7 @@ macro_rules! apis {
                     $(Self::$name => ApiSpec {
                         name: stringify!($name),
                         served: VersionRange { min: $min, max: $max },
-                        advertised: VersionRange { min: $advertised, max: $max },
+                        advertised: VersionRange { min: [$($advertised,)? $min][0], max: $max },
                         flexible_from: $flexible,
                         scope: Scope::$scope,
                     },)*
@@ -99,60 +103,7 @@ macro_rules! apis {
     };
 }
 
-// The version table: Kafka 4.3.1, as far as it is served. Produce is advertised from 0 although
-// versions 0 to 2 are refused: clients that look for exactly version 0 would otherwise stop
-// compressing (KAFKA-18659).
-apis! {
-    /// Appends record batches.
-    Produce = 0: 3..=13, advertised from 0, flexible from 9, Broker;
-    /// Reads record batches, for consumers and followers.
-    Fetch = 1: 4..=18, advertised from 4, flexible from 12, Both;
-    /// Finds offsets by time or position.
-    ListOffsets = 2: 1..=11, advertised from 1, flexible from 6, Broker;
-    /// Describes brokers, topics and partitions.
-    Metadata = 3: 0..=13, advertised from 0, flexible from 9, Broker;
-    /// Finds the coordinator of a group: there are none yet, and every answer says so. It is listed because librdkafka takes
-    /// its version 0 for the sign that a broker can store LZ4, and sends uncompressed data otherwise.
-    FindCoordinator = 10: 0..=6, advertised from 0, flexible from 3, Broker;
-    /// Lists the APIs and features.
-    ApiVersions = 18: 0..=4, advertised from 0, flexible from 3, Both;
-    /// Creates topics.
-    CreateTopics = 19: 2..=7, advertised from 2, flexible from 5, Both;
-    /// Deletes topics.
-    DeleteTopics = 20: 1..=6, advertised from 1, flexible from 4, Both;
-    /// Moves log start offsets.
-    DeleteRecords = 21: 0..=2, advertised from 0, flexible from 2, Broker;
-    /// Finds where an epoch ends in the leader's log.
-    OffsetForLeaderEpoch = 23: 2..=4, advertised from 2, flexible from 4, Broker;
-    /// Reads configurations.
-    DescribeConfigs = 32: 1..=4, advertised from 1, flexible from 4, Both;
-    /// Adds partitions to topics.
-    CreatePartitions = 37: 0..=3, advertised from 0, flexible from 2, Both;
-    /// Elects preferred leaders, or any.
-    ElectLeaders = 43: 0..=2, advertised from 0, flexible from 2, Both;
-    /// Changes single configuration entries.
-    IncrementalAlterConfigs = 44: 0..=1, advertised from 0, flexible from 1, Both;
-    /// Asks a replica of the quorum for its vote.
-    Vote = 52: 0..=2, advertised from 0, flexible from 0, Controller;
-    /// Tells a replica of the quorum who leads.
-    BeginQuorumEpoch = 53: 0..=1, advertised from 0, flexible from 1, Controller;
-    /// Tells a replica of the quorum that its leader leads no more.
-    EndQuorumEpoch = 54: 0..=1, advertised from 0, flexible from 1, Controller;
-    /// Describes the controller quorum to admin clients.
-    DescribeQuorum = 55: 0..=2, advertised from 0, flexible from 0, Both;
-    /// Changes the in-sync set of a partition: from its leader to the controller.
-    AlterPartition = 56: 2..=3, advertised from 2, flexible from 0, Controller;
-    /// Carries a client's request from a broker to the active controller.
-    Envelope = 58: 0..=0, advertised from 0, flexible from 0, Controller;
-    /// Reads a snapshot of the metadata log.
-    FetchSnapshot = 59: 0..=1, advertised from 0, flexible from 0, Controller;
-    /// Describes the cluster to admin clients.
-    DescribeCluster = 60: 0..=2, advertised from 0, flexible from 0, Both;
-    /// Registers a broker with the controller.
-    BrokerRegistration = 62: 0..=4, advertised from 0, flexible from 0, Controller;
-    /// Tells the controller that a broker lives, and what it wants.
-    BrokerHeartbeat = 63: 0..=2, advertised from 0, flexible from 0, Controller;
-}
+from_table!(versions => apis);
 
 impl ApiKey {
     /// Says whether `version` is decoded and answered.
@@ -246,8 +197,10 @@ mod tests {
             assert_eq!(format!("{wire:?}"), api.to_string());
             let info = kacrab_protocol::version::client_api_info(wire);
             let spec = api.spec();
+            // Kafka does not serve the newest version of InitProducerId, which is unstable.
+            let unstable = i16::from(*api == ApiKey::InitProducerId);
             assert_eq!(
-                (info.min_version, info.max_version),
+                (info.min_version, info.max_version - unstable),
                 (spec.served.min, spec.served.max)
             );
             assert_eq!(info.flexible_versions_start, spec.flexible_from);
@@ -269,14 +222,14 @@ mod tests {
     fn produce_is_advertised_from_zero_and_hidden_from_the_quorum() {
         let broker: Vec<Advertised> = advertised(Listener::Broker).collect();
         assert_eq!(broker[0].versions, VersionRange { min: 0, max: 13 });
-        assert_eq!(api_versions(Listener::Broker).len(), 16);
+        assert_eq!(api_versions(Listener::Broker).len(), 35);
         let controller: Vec<i16> = advertised(Listener::Controller)
             .map(|line| line.api.key())
             .collect();
         assert_eq!(
             controller,
             [
-                1, 18, 19, 20, 32, 37, 43, 44, 52, 53, 54, 55, 56, 58, 59, 60, 62, 63
+                1, 18, 19, 20, 32, 33, 37, 43, 44, 52, 53, 54, 55, 56, 57, 58, 59, 60, 62, 63, 67
             ]
         );
     }

@@ -4,26 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
     ApiKey, CodecFault, DecodeLimits, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, Listener,
-    ResponseError,
-    messages::{
-        AlterPartitionRequestData, AlterPartitionResponseData, ApiVersionsRequestData,
-        ApiVersionsResponseData, BeginQuorumEpochRequestData, BeginQuorumEpochResponseData,
-        BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, BrokerRegistrationRequestData,
-        BrokerRegistrationResponseData, CreatePartitionsRequestData, CreatePartitionsResponseData,
-        CreateTopicsRequestData, CreateTopicsResponseData, DeleteRecordsRequestData,
-        DeleteRecordsResponseData, DeleteTopicsRequestData, DeleteTopicsResponseData,
-        DescribeClusterRequestData, DescribeClusterResponseData, DescribeConfigsRequestData,
-        DescribeConfigsResponseData, DescribeQuorumRequestData, DescribeQuorumResponseData,
-        ElectLeadersRequestData, ElectLeadersResponseData, EndQuorumEpochRequestData,
-        EndQuorumEpochResponseData, EnvelopeRequestData, EnvelopeResponseData, FetchRequestData,
-        FetchResponseData, FetchSnapshotRequestData, FetchSnapshotResponseData,
-        FindCoordinatorRequestData, FindCoordinatorResponseData,
-        IncrementalAlterConfigsRequestData, IncrementalAlterConfigsResponseData,
-        ListOffsetsRequestData, ListOffsetsResponseData, MetadataRequestData, MetadataResponseData,
-        OffsetForLeaderEpochRequestData, OffsetForLeaderEpochResponseData, ProduceRequestData,
-        ProduceResponseData, VoteRequestData, VoteResponseData,
-    },
-    reader::Reader,
+    ResponseError, messages, reader::Reader, table::from_table,
 };
 
 mod sealed {
@@ -53,13 +34,13 @@ pub trait ClientRequest: sealed::Wire<Answer = Self::Response> {
 
 macro_rules! client_requests {
     ($($api:ident($request:ident, $response:ident);)*) => {$(
-        impl ClientRequest for $request {
+        impl ClientRequest for messages::$request {
             const API: ApiKey = ApiKey::$api;
-            type Response = $response;
+            type Response = messages::$response;
         }
 
-        impl sealed::Wire for $request {
-            type Answer = $response;
+        impl sealed::Wire for messages::$request {
+            type Answer = messages::$response;
 
             fn len(&self, version: i16) -> kacrab_protocol::Result<usize> {
                 self.encoded_len(version)
@@ -69,39 +50,14 @@ macro_rules! client_requests {
                 self.write(buffer, version)
             }
 
-            fn answer(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<$response> {
-                $response::read(buffer, version)
+            fn answer(buffer: &mut Bytes, version: i16) -> kacrab_protocol::Result<messages::$response> {
+                messages::$response::read(buffer, version)
             }
         }
     )*};
 }
 
-client_requests! {
-    Produce(ProduceRequestData, ProduceResponseData);
-    Fetch(FetchRequestData, FetchResponseData);
-    ListOffsets(ListOffsetsRequestData, ListOffsetsResponseData);
-    Metadata(MetadataRequestData, MetadataResponseData);
-    FindCoordinator(FindCoordinatorRequestData, FindCoordinatorResponseData);
-    ApiVersions(ApiVersionsRequestData, ApiVersionsResponseData);
-    CreateTopics(CreateTopicsRequestData, CreateTopicsResponseData);
-    DeleteTopics(DeleteTopicsRequestData, DeleteTopicsResponseData);
-    DeleteRecords(DeleteRecordsRequestData, DeleteRecordsResponseData);
-    OffsetForLeaderEpoch(OffsetForLeaderEpochRequestData, OffsetForLeaderEpochResponseData);
-    DescribeConfigs(DescribeConfigsRequestData, DescribeConfigsResponseData);
-    CreatePartitions(CreatePartitionsRequestData, CreatePartitionsResponseData);
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequestData, IncrementalAlterConfigsResponseData);
-    DescribeCluster(DescribeClusterRequestData, DescribeClusterResponseData);
-    ElectLeaders(ElectLeadersRequestData, ElectLeadersResponseData);
-    AlterPartition(AlterPartitionRequestData, AlterPartitionResponseData);
-    BrokerRegistration(BrokerRegistrationRequestData, BrokerRegistrationResponseData);
-    BrokerHeartbeat(BrokerHeartbeatRequestData, BrokerHeartbeatResponseData);
-    Vote(VoteRequestData, VoteResponseData);
-    BeginQuorumEpoch(BeginQuorumEpochRequestData, BeginQuorumEpochResponseData);
-    EndQuorumEpoch(EndQuorumEpochRequestData, EndQuorumEpochResponseData);
-    DescribeQuorum(DescribeQuorumRequestData, DescribeQuorumResponseData);
-    Envelope(EnvelopeRequestData, EnvelopeResponseData);
-    FetchSnapshot(FetchSnapshotRequestData, FetchSnapshotResponseData);
-}
+from_table!(messages => client_requests);
 
 /// Writes a request frame, length prefix and header included.
 ///

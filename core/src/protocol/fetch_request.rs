@@ -121,7 +121,6 @@ impl FetchRequest {
             }
             Ok(true)
         })?;
-        reader.finish()?;
         Ok(Self {
             cluster_id,
             replica_id,

@@ -6,134 +6,153 @@
 use kacrab_protocol::KafkaUuid;
 
 use super::messages::{
-    AlterPartitionResponseData, ApiVersionsResponseData, BeginQuorumEpochResponseData,
-    BrokerHeartbeatResponseData, BrokerRegistrationResponseData, CreatePartitionsResponseData,
-    CreateTopicsResponseData, DeleteRecordsResponseData, DeleteTopicsResponseData,
-    DescribeClusterResponseData, DescribeConfigsResponseData, DescribeQuorumResponseData,
-    ElectLeadersResponseData, EndQuorumEpochResponseData, EnvelopeResponseData,
-    FetchSnapshotResponseData, FindCoordinatorResponseData, IncrementalAlterConfigsResponseData,
-    ListOffsetsResponseData, MetadataResponseData, OffsetForLeaderEpochResponseData,
-    VoteResponseData,
+    ApiVersionsResponseData, DescribeClusterResponseData, DescribeGroupsResponseData,
+    DescribeQuorumResponseData, ElectLeadersResponseData, FindCoordinatorResponseData,
+    JoinGroupResponseData, LeaveGroupResponseData, ListOffsetsResponseData, MetadataResponseData,
+    OffsetFetchResponseData,
+    offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
 };
-
-/// A response that can be fitted to a version.
-pub(super) trait Gate {
-    /// Unsets what `version` cannot say.
-    fn gate(&mut self, _version: i16) {}
-}
 
 /// Kafka's "authorized operations were not asked for".
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Kafka's endpoint type of brokers.
 const ENDPOINT_BROKERS: i8 = 1;
 
-impl Gate for ListOffsetsResponseData {
-    fn gate(&mut self, version: i16) {
-        if version < 4 {
-            for partition in self
-                .topics
-                .iter_mut()
-                .flat_map(|topic| &mut topic.partitions)
-            {
-                partition.leader_epoch = -1;
-            }
-        }
-    }
-}
-
-impl Gate for MetadataResponseData {
-    fn gate(&mut self, version: i16) {
-        if !(8..=10).contains(&version) {
-            self.cluster_authorized_operations = OPERATIONS_UNKNOWN;
-        }
-        if version < 8 {
-            for topic in &mut self.topics {
-                topic.topic_authorized_operations = OPERATIONS_UNKNOWN;
-            }
-        }
-    }
-}
-
-impl Gate for ApiVersionsResponseData {
-    fn gate(&mut self, version: i16) {
-        if version < 4 {
-            // Older readers fail on a range that starts at 0 (KAFKA-17011), so Kafka leaves the
-            // feature out.
-            self.supported_features
-                .retain(|feature| feature.min_version != 0);
-        }
-    }
-}
-
-impl Gate for DescribeClusterResponseData {
-    fn gate(&mut self, version: i16) {
-        if version < 1 {
-            self.endpoint_type = ENDPOINT_BROKERS;
-        }
-        if version < 2 {
-            for broker in &mut self.brokers {
-                broker.is_fenced = false;
-            }
-        }
-    }
-}
-
-impl Gate for FindCoordinatorResponseData {
-    fn gate(&mut self, version: i16) {
-        if version < 4
-            && let Some(first) = self.coordinators.drain(..).next()
+pub(super) fn list_offsets(response: &mut ListOffsetsResponseData, version: i16) {
+    if version < 4 {
+        for partition in response
+            .topics
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
         {
-            self.error_code = first.error_code;
-            self.error_message = first.error_message;
-            self.node_id = first.node_id;
-            self.host = first.host;
-            self.port = first.port;
+            partition.leader_epoch = -1;
         }
     }
 }
 
-impl Gate for ElectLeadersResponseData {
-    fn gate(&mut self, version: i16) {
-        if version < 1 {
-            self.error_code = 0;
+pub(super) fn metadata(response: &mut MetadataResponseData, version: i16) {
+    if !(8..=10).contains(&version) {
+        response.cluster_authorized_operations = OPERATIONS_UNKNOWN;
+    }
+    if version < 8 {
+        for topic in &mut response.topics {
+            topic.topic_authorized_operations = OPERATIONS_UNKNOWN;
         }
     }
 }
 
-impl Gate for DescribeQuorumResponseData {
-    fn gate(&mut self, version: i16) {
-        if version >= 2 {
-            return;
+pub(super) fn api_versions(response: &mut ApiVersionsResponseData, version: i16) {
+    if version < 4 {
+        // Older readers fail on a range that starts at 0 (KAFKA-17011), so Kafka leaves the
+        // feature out.
+        response
+            .supported_features
+            .retain(|feature| feature.min_version != 0);
+    }
+}
+
+pub(super) fn describe_cluster(response: &mut DescribeClusterResponseData, version: i16) {
+    if version < 1 {
+        response.endpoint_type = ENDPOINT_BROKERS;
+    }
+    if version < 2 {
+        for broker in &mut response.brokers {
+            broker.is_fenced = false;
         }
-        self.error_message = None;
-        self.nodes.clear();
-        let partitions = self.topics.iter_mut();
-        for partition in partitions.flat_map(|topic| &mut topic.partitions) {
-            partition.error_message = None;
-            let voters = partition.current_voters.iter_mut();
-            for replica in voters.chain(&mut partition.observers) {
-                replica.replica_directory_id = KafkaUuid::ZERO;
-                if version < 1 {
-                    replica.last_fetch_timestamp = -1;
-                    replica.last_caught_up_timestamp = -1;
-                }
+    }
+}
+
+pub(super) fn find_coordinator(response: &mut FindCoordinatorResponseData, version: i16) {
+    if version < 4
+        && let Some(first) = response.coordinators.drain(..).next()
+    {
+        response.error_code = first.error_code;
+        response.error_message = first.error_message;
+        response.node_id = first.node_id;
+        response.host = first.host;
+        response.port = first.port;
+    }
+}
+
+pub(super) fn elect_leaders(response: &mut ElectLeadersResponseData, version: i16) {
+    if version < 1 {
+        response.error_code = 0;
+    }
+}
+
+pub(super) fn describe_quorum(response: &mut DescribeQuorumResponseData, version: i16) {
+    if version >= 2 {
+        return;
+    }
+    response.error_message = None;
+    response.nodes.clear();
+    let partitions = response.topics.iter_mut();
+    for partition in partitions.flat_map(|topic| &mut topic.partitions) {
+        partition.error_message = None;
+        let voters = partition.current_voters.iter_mut();
+        for replica in voters.chain(&mut partition.observers) {
+            replica.replica_directory_id = KafkaUuid::ZERO;
+            if version < 1 {
+                replica.last_fetch_timestamp = -1;
+                replica.last_caught_up_timestamp = -1;
             }
         }
     }
 }
 
-impl Gate for VoteResponseData {}
-impl Gate for BeginQuorumEpochResponseData {}
-impl Gate for EndQuorumEpochResponseData {}
-impl Gate for EnvelopeResponseData {}
-impl Gate for FetchSnapshotResponseData {}
-impl Gate for AlterPartitionResponseData {}
-impl Gate for BrokerHeartbeatResponseData {}
-impl Gate for BrokerRegistrationResponseData {}
-impl Gate for CreateTopicsResponseData {}
-impl Gate for DeleteTopicsResponseData {}
-impl Gate for DeleteRecordsResponseData {}
-impl Gate for OffsetForLeaderEpochResponseData {}
-impl Gate for DescribeConfigsResponseData {}
-impl Gate for CreatePartitionsResponseData {}
-impl Gate for IncrementalAlterConfigsResponseData {}
+pub(super) fn offset_fetch(response: &mut OffsetFetchResponseData, version: i16) {
+    if version >= 8 {
+        return;
+    }
+    let Some(group) = response.groups.drain(..).next() else {
+        return;
+    };
+    response.error_code = group.error_code;
+    // Version 1 has no top-level error: each partition carries it.
+    let group_error = (version < 2 && group.error_code != 0).then_some(group.error_code);
+    for topic in group.topics {
+        let partitions = topic.partitions.into_iter().map(|partition| {
+            OffsetFetchResponsePartition::default()
+                .with_partition_index(partition.partition_index)
+                .with_committed_offset(partition.committed_offset)
+                .with_committed_leader_epoch(partition.committed_leader_epoch)
+                .with_metadata(partition.metadata)
+                .with_error_code(group_error.unwrap_or(partition.error_code))
+        });
+        let topic = OffsetFetchResponseTopic::default()
+            .with_name(topic.name)
+            .with_partitions(partitions.collect());
+        response.topics.push(topic);
+    }
+}
+
+pub(super) fn join_group(response: &mut JoinGroupResponseData, version: i16) {
+    if version < 7 {
+        response.protocol_name.get_or_insert_default();
+    } else {
+        response.protocol_name.take_if(|name| name.is_empty());
+    }
+    if version < 9 {
+        response.skip_assignment = false;
+    }
+}
+
+pub(super) fn leave_group(response: &mut LeaveGroupResponseData, version: i16) {
+    if version < 3
+        && let Some(member) = response.members.drain(..).next()
+        && response.error_code == 0
+    {
+        response.error_code = member.error_code;
+    }
+}
+
+pub(super) fn describe_groups(response: &mut DescribeGroupsResponseData, version: i16) {
+    for group in &mut response.groups {
+        if version < 3 {
+            group.authorized_operations = OPERATIONS_UNKNOWN;
+        }
+        if version < 6 {
+            group.error_message = None;
+        }
+    }
+}

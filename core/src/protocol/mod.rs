@@ -25,6 +25,7 @@
 mod api;
 mod call;
 mod client;
+pub mod consumer;
 mod endpoint;
 mod error_code;
 mod fault;
@@ -38,13 +39,13 @@ pub mod messages;
 mod produce_request;
 mod produce_response;
 mod questions;
-mod quorum_schemas;
 mod reader;
 mod request;
 mod response;
 mod schema;
 mod schemas;
 mod sink;
+mod table;
 #[cfg(test)]
 mod tests;
 mod uuid;

@@ -48,7 +48,6 @@ impl ProduceRequest {
         let timeout_ms = reader.i32("TimeoutMs")?;
         let topics = reader.array("TopicData", |reader| topic(reader, version))?;
         reader.skip_tags()?;
-        reader.finish()?;
         Ok(Self {
             transactional_id,
             acks,

@@ -65,12 +65,9 @@ impl<'a> Reader<'a> {
         self.rest.len()
     }
 
-    /// Refuses bytes after the last field.
-    pub(super) fn finish(&self) -> Read<()> {
-        match self.remaining() {
-            0 => Ok(()),
-            left => Err(FieldFault::new("message", Fault::Trailing(left as u64))),
-        }
+    /// Returns the bytes between an earlier position and this one.
+    pub(super) fn read_since(&self, position: usize) -> Bytes {
+        self.frame.slice(position..self.position())
     }
 
     #[inline]

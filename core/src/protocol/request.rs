@@ -3,20 +3,10 @@
 use bytes::Bytes;
 
 use super::{
-    ApiKey, DecodeError, Fault, FetchRequest, Listener, ProduceRequest, RequestHeader,
-    messages::{
-        AlterPartitionRequestData, ApiVersionsRequestData, BeginQuorumEpochRequestData,
-        BrokerHeartbeatRequestData, BrokerRegistrationRequestData, CreatePartitionsRequestData,
-        CreateTopicsRequestData, DeleteRecordsRequestData, DeleteTopicsRequestData,
-        DescribeClusterRequestData, DescribeConfigsRequestData, DescribeQuorumRequestData,
-        ElectLeadersRequestData, EndQuorumEpochRequestData, EnvelopeRequestData,
-        FetchSnapshotRequestData, FindCoordinatorRequestData, IncrementalAlterConfigsRequestData,
-        ListOffsetsRequestData, MetadataRequestData, OffsetForLeaderEpochRequestData,
-        VoteRequestData,
-    },
+    ApiKey, DecodeError, FetchRequest, Listener, ProduceRequest, RequestHeader, messages,
     reader::{FieldFault, Read, Reader},
-    schema::Schema,
     schemas,
+    table::from_table,
 };
 
 /// What is accepted of a request on some listener.
@@ -56,7 +46,7 @@ pub struct Request {
 }
 
 macro_rules! bodies {
-    ($($name:ident($data:ident, $schema:ident);)*) => {
+    ($($name:ident($data:ident, $module:ident::$schema:ident);)*) => {
         /// The body of a request.
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
@@ -67,7 +57,7 @@ macro_rules! bodies {
             Fetch(FetchRequest),
             $(
                 #[doc = concat!(stringify!($name), ".")]
-                $name($data),
+                $name(messages::$data),
             )*
         }
 
@@ -83,46 +73,23 @@ macro_rules! bodies {
             }
         }
 
-        fn body(api: ApiKey, reader: &mut Reader<'_>, frame: &Bytes, version: i16) -> Read<RequestBody> {
+        fn body(api: ApiKey, reader: &mut Reader<'_>, version: i16) -> Read<RequestBody> {
             match api {
                 ApiKey::Produce => ProduceRequest::read(reader, version).map(RequestBody::Produce),
                 ApiKey::Fetch => FetchRequest::read(reader, version).map(RequestBody::Fetch),
                 $(ApiKey::$name => {
-                    let body = checked(&schemas::$schema, reader, frame, version, $data::read)?;
+                    let body = schemas::$module::$schema.decode(reader, version, messages::$data::read)?;
                     Ok(RequestBody::$name(body))
                 })*
             }
         }
 
         #[cfg(test)]
-        pub(super) const SCHEMAS: &[(ApiKey, Schema)] = &[$((ApiKey::$name, schemas::$schema),)*];
+        pub(super) const SCHEMAS: &[(ApiKey, super::schema::Schema)] = &[$((ApiKey::$name, schemas::$module::$schema),)*];
     };
 }
 
-bodies! {
-    ListOffsets(ListOffsetsRequestData, LIST_OFFSETS);
-    Metadata(MetadataRequestData, METADATA);
-    FindCoordinator(FindCoordinatorRequestData, FIND_COORDINATOR);
-    ApiVersions(ApiVersionsRequestData, API_VERSIONS);
-    CreateTopics(CreateTopicsRequestData, CREATE_TOPICS);
-    DeleteTopics(DeleteTopicsRequestData, DELETE_TOPICS);
-    DeleteRecords(DeleteRecordsRequestData, DELETE_RECORDS);
-    OffsetForLeaderEpoch(OffsetForLeaderEpochRequestData, OFFSET_FOR_LEADER_EPOCH);
-    DescribeConfigs(DescribeConfigsRequestData, DESCRIBE_CONFIGS);
-    CreatePartitions(CreatePartitionsRequestData, CREATE_PARTITIONS);
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequestData, INCREMENTAL_ALTER_CONFIGS);
-    DescribeCluster(DescribeClusterRequestData, DESCRIBE_CLUSTER);
-    ElectLeaders(ElectLeadersRequestData, ELECT_LEADERS);
-    AlterPartition(AlterPartitionRequestData, ALTER_PARTITION);
-    BrokerRegistration(BrokerRegistrationRequestData, BROKER_REGISTRATION);
-    BrokerHeartbeat(BrokerHeartbeatRequestData, BROKER_HEARTBEAT);
-    Vote(VoteRequestData, VOTE);
-    BeginQuorumEpoch(BeginQuorumEpochRequestData, BEGIN_QUORUM_EPOCH);
-    EndQuorumEpoch(EndQuorumEpochRequestData, END_QUORUM_EPOCH);
-    DescribeQuorum(DescribeQuorumRequestData, DESCRIBE_QUORUM);
-    Envelope(EnvelopeRequestData, ENVELOPE);
-    FetchSnapshot(FetchSnapshotRequestData, FETCH_SNAPSHOT);
-}
+from_table!(requests => bodies);
 
 /// Decodes one frame, without its length prefix.
 ///
@@ -141,7 +108,7 @@ pub fn decode_request(frame: &Bytes, limits: &DecodeLimits) -> Result<Request, D
         ..
     } = header;
     let mut reader = Reader::new(frame, at, api.is_flexible(version), limits);
-    let body = body(api, &mut reader, frame, version).map_err(|FieldFault { field, fault }| {
+    let body = body(api, &mut reader, version).map_err(|FieldFault { field, fault }| {
         DecodeError::Body {
             api,
             version,
@@ -151,23 +118,4 @@ pub fn decode_request(frame: &Bytes, limits: &DecodeLimits) -> Result<Request, D
         }
     })?;
     Ok(Request { header, body })
-}
-
-/// Checks a body by its schema and only then lets the wire crate decode it.
-fn checked<T>(
-    schema: &Schema,
-    reader: &mut Reader<'_>,
-    frame: &Bytes,
-    version: i16,
-    read: fn(&mut Bytes, i16) -> kacrab_protocol::Result<T>,
-) -> Read<T> {
-    let from = reader.position();
-    schema.check(reader, version)?;
-    let mut bytes = frame.slice(from..);
-    let body = read(&mut bytes, version).map_err(|_| FieldFault::new("message", Fault::Codec))?;
-    if bytes.is_empty() {
-        Ok(body)
-    } else {
-        Err(FieldFault::new("message", Fault::Codec))
-    }
 }

@@ -3,23 +3,12 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::{
-    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ProduceResponse,
-    gate::Gate,
-    messages::{
-        AlterPartitionResponseData, ApiVersionsResponseData, BeginQuorumEpochResponseData,
-        BrokerHeartbeatResponseData, BrokerRegistrationResponseData, CreatePartitionsResponseData,
-        CreateTopicsResponseData, DeleteRecordsResponseData, DeleteTopicsResponseData,
-        DescribeClusterResponseData, DescribeConfigsResponseData, DescribeQuorumResponseData,
-        ElectLeadersResponseData, EndQuorumEpochResponseData, EnvelopeResponseData,
-        FetchSnapshotResponseData, FindCoordinatorResponseData,
-        IncrementalAlterConfigsResponseData, ListOffsetsResponseData, MetadataResponseData,
-        OffsetForLeaderEpochResponseData, VoteResponseData,
-    },
-    sink::HotMessage,
+    ApiKey, EncodeError, ErrorCode, FRAME_PREFIX_BYTES, ProduceResponse, gate, messages,
+    sink::HotMessage, table::from_table,
 };
 
 macro_rules! bodies {
-    ($($name:ident($data:ident);)*) => {
+    ($($name:ident($data:ident $(, $gate:ident)?);)*) => {
         /// The body of a response; Fetch answers are written by
         /// [`encode_fetch_response`](super::encode_fetch_response).
         #[derive(Clone, Debug, PartialEq)]
@@ -29,7 +18,7 @@ macro_rules! bodies {
             Produce(ProduceResponse),
             $(
                 #[doc = concat!(stringify!($name), ".")]
-                $name($data),
+                $name(messages::$data),
             )*
         }
 
@@ -51,8 +40,8 @@ macro_rules! bodies {
         }
 
         $(
-            impl From<$data> for ResponseBody {
-                fn from(body: $data) -> Self {
+            impl From<messages::$data> for ResponseBody {
+                fn from(body: messages::$data) -> Self {
                     Self::$name(body)
                 }
             }
@@ -72,8 +61,11 @@ macro_rules! bodies {
         ) -> Result<Bytes, EncodeError> {
             match body {
                 ResponseBody::Produce(body) => body.frame_without_gaps(version, correlation_id),
-                $(ResponseBody::$name(mut body) => {
-                    body.gate(version);
+                $(ResponseBody::$name(body) => {
+                    $(
+                        let mut body = body;
+                        gate::$gate(&mut body, version);
+                    )?
                     let around = Around { api: ApiKey::$name, version, correlation_id };
                     around.frame(
                         || body.encoded_len(version),
@@ -85,30 +77,7 @@ macro_rules! bodies {
     };
 }
 
-bodies! {
-    ListOffsets(ListOffsetsResponseData);
-    Metadata(MetadataResponseData);
-    FindCoordinator(FindCoordinatorResponseData);
-    ApiVersions(ApiVersionsResponseData);
-    CreateTopics(CreateTopicsResponseData);
-    DeleteTopics(DeleteTopicsResponseData);
-    DeleteRecords(DeleteRecordsResponseData);
-    OffsetForLeaderEpoch(OffsetForLeaderEpochResponseData);
-    DescribeConfigs(DescribeConfigsResponseData);
-    CreatePartitions(CreatePartitionsResponseData);
-    IncrementalAlterConfigs(IncrementalAlterConfigsResponseData);
-    DescribeCluster(DescribeClusterResponseData);
-    ElectLeaders(ElectLeadersResponseData);
-    AlterPartition(AlterPartitionResponseData);
-    BrokerRegistration(BrokerRegistrationResponseData);
-    BrokerHeartbeat(BrokerHeartbeatResponseData);
-    Vote(VoteResponseData);
-    BeginQuorumEpoch(BeginQuorumEpochResponseData);
-    EndQuorumEpoch(EndQuorumEpochResponseData);
-    DescribeQuorum(DescribeQuorumResponseData);
-    Envelope(EnvelopeResponseData);
-    FetchSnapshot(FetchSnapshotResponseData);
-}
+from_table!(responses => bodies);
 
 /// What stands around a body of the wire crate.
 struct Around {

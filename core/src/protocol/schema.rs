@@ -3,6 +3,8 @@
 //! The wire crate reads null as empty, counts on nothing being too large, and names no field. This
 //! walk refuses what Kafka refuses, bounds memory, and says which field is wrong.
 
+use bytes::Bytes;
+
 use super::{
     Fault,
     reader::{FieldFault, Read, Reader},
@@ -10,7 +12,7 @@ use super::{
 
 /// The shape of one message.
 #[derive(Debug)]
-pub(super) struct Schema {
+pub(crate) struct Schema {
     pub(super) fields: &'static [Field],
 }
 
@@ -37,6 +39,7 @@ pub(super) enum Kind {
     Uuids,
     String,
     Bytes,
+    Int8s,
     Int32s,
     Strings,
     /// One struct.
@@ -58,6 +61,17 @@ pub(super) const fn field(name: &'static str, kind: Kind) -> Field {
         nullable_from: i16::MAX,
         tag: None,
     }
+}
+
+/// An array of structs that the wire crate keeps as `T`.
+pub(super) const fn structs<T>(name: &'static str, fields: &'static [Field]) -> Field {
+    field(
+        name,
+        Kind::Structs {
+            fields,
+            element_bytes: size_of::<T>(),
+        },
+    )
 }
 
 impl Field {
@@ -97,10 +111,20 @@ impl Field {
 }
 
 impl Schema {
-    /// Checks a whole message body.
-    pub(super) fn check(&self, reader: &mut Reader<'_>, version: i16) -> Read<()> {
+    /// Checks a message body and only then lets the wire crate decode it. Trailing bytes are ignored, as by Kafka.
+    pub(super) fn decode<T>(
+        &self,
+        reader: &mut Reader<'_>,
+        version: i16,
+        read: fn(&mut Bytes, i16) -> kacrab_protocol::Result<T>,
+    ) -> Read<T> {
+        let from = reader.position();
         check_struct(self.fields, reader, version)?;
-        reader.finish()
+        let mut bytes = reader.read_since(from);
+        match read(&mut bytes, version) {
+            Ok(message) if bytes.is_empty() => Ok(message),
+            _ => Err(FieldFault::new("message", Fault::Codec)),
+        }
     }
 }
 
@@ -133,7 +157,10 @@ fn check_field(field: &Field, reader: &mut Reader<'_>, version: i16) -> Read<()>
             None if !nullable => Err(FieldFault::new(name, Fault::Null)),
             _ => Ok(()),
         },
+        // A nullable struct starts with a byte that is negative for null.
+        Kind::Struct(_) if nullable && reader.i8(name)? < 0 => Ok(()),
         Kind::Struct(fields) => check_struct(fields, reader, version),
+        Kind::Int8s => skip_each(reader, name, 1, nullable),
         Kind::Int32s => skip_each(reader, name, 4, nullable),
         Kind::Uuids => skip_each(reader, name, 16, nullable),
         Kind::Strings => {

@@ -59,20 +59,7 @@ impl Admin {
             ApiKey::DescribeCluster => told!(DescribeClusterRequestData, cluster),
             ApiKey::DescribeQuorum => told!(DescribeQuorumRequestData, describe::quorum),
             ApiKey::Metadata => told!(MetadataRequestData, metadata),
-            ApiKey::Produce
-            | ApiKey::Fetch
-            | ApiKey::ApiVersions
-            | ApiKey::FindCoordinator
-            | ApiKey::ElectLeaders
-            | ApiKey::OffsetForLeaderEpoch
-            | ApiKey::AlterPartition
-            | ApiKey::BrokerRegistration
-            | ApiKey::BrokerHeartbeat
-            | ApiKey::Vote
-            | ApiKey::BeginQuorumEpoch
-            | ApiKey::EndQuorumEpoch
-            | ApiKey::Envelope
-            | ApiKey::FetchSnapshot => None,
+            _ => None,
         };
         match told {
             Some(told) => self.take(asked, told),

@@ -143,6 +143,7 @@ pub struct MetadataImage {
     brokers: Brokers,
     topics: Topics,
     configs: Configs,
+    group_configs: BTreeMap<String, OverrideMap>,
 }
 
 impl MetadataImage {
@@ -415,6 +416,13 @@ impl MetadataImage {
     #[must_use]
     pub fn topic_configs(&self, name: &str) -> &OverrideMap {
         self.configs.of(&ConfigResource::topic(name))
+    }
+
+    /// Returns the configs that are set for a group.
+    pub(crate) fn group_configs(&self, group_id: &str) -> &OverrideMap {
+        self.group_configs
+            .get(group_id)
+            .unwrap_or(&configs::NO_CONFIGS)
     }
 
     /// Returns the layers that a broker's values come from.

@@ -7,6 +7,7 @@ use crate::protocol::{
     ApiKey, Request, RequestBody, encode_request,
     request::SCHEMAS,
     schema::{Field, Kind},
+    table::from_table,
 };
 
 pub(super) fn varint(buffer: &mut BytesMut, mut value: usize) {
@@ -74,10 +75,17 @@ impl Generator<'_> {
             Kind::Uuid => self.buffer.put_slice(&self.dice.uuid().to_bytes()),
             Kind::String => self.string(nullable),
             Kind::Bytes => self.bytes(nullable),
-            Kind::Struct(fields) => self.fields(fields),
+            Kind::Struct(_) if nullable && self.dice.one_in(3) => self.buffer.put_i8(-1),
+            Kind::Struct(fields) => {
+                if nullable {
+                    self.buffer.put_i8(1);
+                }
+                self.fields(fields);
+            }
             Kind::Uuids => self.array(nullable, |this| {
                 this.buffer.put_slice(&this.dice.uuid().to_bytes());
             }),
+            Kind::Int8s => self.array(nullable, |this| this.buffer.put_i8(this.dice.i8())),
             Kind::Int32s => self.array(nullable, |this| this.buffer.put_i32(this.dice.i32())),
             Kind::Strings => self.array(nullable, |this| this.string(false)),
             Kind::Structs { fields, .. } => self.array(nullable, |this| this.fields(fields)),
@@ -157,34 +165,19 @@ pub(super) fn frame(dice: &mut Dice, api: ApiKey, version: i16) -> Option<Bytes>
     Some(generator.buffer.freeze())
 }
 
-fn encoded(version: i16, body: &RequestBody) -> Bytes {
-    let frame = match body {
-        RequestBody::ListOffsets(body) => encode_request(version, 77, "me", body),
-        RequestBody::Metadata(body) => encode_request(version, 77, "me", body),
-        RequestBody::ApiVersions(body) => encode_request(version, 77, "me", body),
-        RequestBody::CreateTopics(body) => encode_request(version, 77, "me", body),
-        RequestBody::DeleteTopics(body) => encode_request(version, 77, "me", body),
-        RequestBody::DeleteRecords(body) => encode_request(version, 77, "me", body),
-        RequestBody::DescribeConfigs(body) => encode_request(version, 77, "me", body),
-        RequestBody::CreatePartitions(body) => encode_request(version, 77, "me", body),
-        RequestBody::IncrementalAlterConfigs(body) => encode_request(version, 77, "me", body),
-        RequestBody::FindCoordinator(body) => encode_request(version, 77, "me", body),
-        RequestBody::DescribeCluster(body) => encode_request(version, 77, "me", body),
-        RequestBody::OffsetForLeaderEpoch(body) => encode_request(version, 77, "me", body),
-        RequestBody::ElectLeaders(body) => encode_request(version, 77, "me", body),
-        RequestBody::AlterPartition(body) => encode_request(version, 77, "me", body),
-        RequestBody::BrokerRegistration(body) => encode_request(version, 77, "me", body),
-        RequestBody::BrokerHeartbeat(body) => encode_request(version, 77, "me", body),
-        RequestBody::Vote(body) => encode_request(version, 77, "me", body),
-        RequestBody::BeginQuorumEpoch(body) => encode_request(version, 77, "me", body),
-        RequestBody::EndQuorumEpoch(body) => encode_request(version, 77, "me", body),
-        RequestBody::DescribeQuorum(body) => encode_request(version, 77, "me", body),
-        RequestBody::Envelope(body) => encode_request(version, 77, "me", body),
-        RequestBody::FetchSnapshot(body) => encode_request(version, 77, "me", body),
-        RequestBody::Produce(_) | RequestBody::Fetch(_) => unreachable!("they have no schema"),
+macro_rules! encoded {
+    ($($name:ident $columns:tt;)*) => {
+        fn encoded(version: i16, body: &RequestBody) -> Bytes {
+            let frame = match body {
+                $(RequestBody::$name(body) => encode_request(version, 77, "me", body),)*
+                RequestBody::Produce(_) | RequestBody::Fetch(_) => unreachable!("they have no schema"),
+            };
+            super::unframed(&frame.unwrap())
+        }
     };
-    super::unframed(&frame.unwrap())
 }
+
+from_table!(requests => encoded);
 
 #[test]
 fn requests_by_the_schemas_are_what_the_wire_crate_reads_and_writes() {
@@ -206,11 +199,7 @@ fn requests_by_the_schemas_are_what_the_wire_crate_reads_and_writes() {
             }
         }
     }
-    assert_eq!(
-        messages,
-        200 * 94,
-        "versions of the twenty-two APIs with schemas"
-    );
+    assert_eq!(messages, 200 * 183, "versions of the APIs with schemas");
 }
 
 #[test]

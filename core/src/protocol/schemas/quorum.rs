@@ -1,15 +1,14 @@
 //! The schemas of requests between the nodes of a cluster's controller quorum, and of what brokers forward to it.
 
-use super::{
+use crate::protocol::{
     messages::quorum::{
         begin_quorum_epoch_request, describe_quorum_request, end_quorum_epoch_request,
         fetch_snapshot_request, vote_request,
     },
-    schema::{Field, Kind, Schema, field},
-    schemas::structs,
+    schema::{Field, Kind, Schema, field, structs},
 };
 
-pub(super) const VOTE: Schema = Schema {
+pub(crate) const VOTE: Schema = Schema {
     fields: &[
         field("ClusterId", Kind::String).nullable_from(0),
         field("VoterId", Kind::Int32).from(1),
@@ -35,7 +34,7 @@ pub(super) const VOTE: Schema = Schema {
     ],
 };
 
-pub(super) const BEGIN_QUORUM_EPOCH: Schema = Schema {
+pub(crate) const BEGIN_QUORUM_EPOCH: Schema = Schema {
     fields: &[
         field("ClusterId", Kind::String).nullable_from(0),
         field("VoterId", Kind::Int32).from(1),
@@ -58,7 +57,7 @@ pub(super) const BEGIN_QUORUM_EPOCH: Schema = Schema {
     ],
 };
 
-pub(super) const END_QUORUM_EPOCH: Schema = Schema {
+pub(crate) const END_QUORUM_EPOCH: Schema = Schema {
     fields: &[
         field("ClusterId", Kind::String).nullable_from(0),
         structs::<end_quorum_epoch_request::TopicData>(
@@ -94,7 +93,7 @@ const ENDPOINT: &[Field] = &[
     field("Port", Kind::Int16),
 ];
 
-pub(super) const DESCRIBE_QUORUM: Schema = Schema {
+pub(crate) const DESCRIBE_QUORUM: Schema = Schema {
     fields: &[structs::<describe_quorum_request::TopicData>(
         "Topics",
         &[
@@ -107,7 +106,7 @@ pub(super) const DESCRIBE_QUORUM: Schema = Schema {
     )],
 };
 
-pub(super) const FETCH_SNAPSHOT: Schema = Schema {
+pub(crate) const FETCH_SNAPSHOT: Schema = Schema {
     fields: &[
         field("ClusterId", Kind::String).nullable_from(0).tagged(0),
         field("ReplicaId", Kind::Int32),
@@ -137,7 +136,7 @@ pub(super) const FETCH_SNAPSHOT: Schema = Schema {
     ],
 };
 
-pub(super) const ENVELOPE: Schema = Schema {
+pub(crate) const ENVELOPE: Schema = Schema {
     fields: &[
         field("RequestData", Kind::Bytes),
         field("RequestPrincipal", Kind::Bytes).nullable_from(0),

@@ -1,8 +1,6 @@
-//! The shapes of the requests that the wire crate decodes, as in Kafka's message schemas.
-//!
-//! Names are Kafka's; versions before the lowest served one are left out.
+//! Request schemas of the APIs for topics, partitions and brokers.
 
-use super::{
+use crate::protocol::{
     messages::{
         AlterConfigsResource, AlterableConfig, BrokerFeature, BrokerListener,
         CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
@@ -11,25 +9,10 @@ use super::{
         ListOffsetsTopic, MetadataRequestTopic, OffsetForLeaderPartition, OffsetForLeaderTopic,
         alter_partition_request, elect_leaders_request,
     },
-    schema::{Field, Kind, Schema, field},
+    schema::{Kind, Schema, field, structs},
 };
 
-pub(super) use super::quorum_schemas::{
-    BEGIN_QUORUM_EPOCH, DESCRIBE_QUORUM, END_QUORUM_EPOCH, ENVELOPE, FETCH_SNAPSHOT, VOTE,
-};
-
-/// An array of structs that the wire crate keeps as `T`.
-pub(super) const fn structs<T>(name: &'static str, fields: &'static [Field]) -> Field {
-    field(
-        name,
-        Kind::Structs {
-            fields,
-            element_bytes: size_of::<T>(),
-        },
-    )
-}
-
-pub(super) const LIST_OFFSETS: Schema = Schema {
+pub(crate) const LIST_OFFSETS: Schema = Schema {
     fields: &[
         field("ReplicaId", Kind::Int32),
         field("IsolationLevel", Kind::Int8).from(2),
@@ -51,7 +34,7 @@ pub(super) const LIST_OFFSETS: Schema = Schema {
     ],
 };
 
-pub(super) const OFFSET_FOR_LEADER_EPOCH: Schema = Schema {
+pub(crate) const OFFSET_FOR_LEADER_EPOCH: Schema = Schema {
     fields: &[
         field("ReplicaId", Kind::Int32).from(3),
         structs::<OffsetForLeaderTopic>(
@@ -71,7 +54,7 @@ pub(super) const OFFSET_FOR_LEADER_EPOCH: Schema = Schema {
     ],
 };
 
-pub(super) const METADATA: Schema = Schema {
+pub(crate) const METADATA: Schema = Schema {
     fields: &[
         structs::<MetadataRequestTopic>(
             "Topics",
@@ -89,7 +72,7 @@ pub(super) const METADATA: Schema = Schema {
     ],
 };
 
-pub(super) const FIND_COORDINATOR: Schema = Schema {
+pub(crate) const FIND_COORDINATOR: Schema = Schema {
     fields: &[
         field("Key", Kind::String).until(3),
         field("KeyType", Kind::Int8).from(1),
@@ -97,14 +80,14 @@ pub(super) const FIND_COORDINATOR: Schema = Schema {
     ],
 };
 
-pub(super) const API_VERSIONS: Schema = Schema {
+pub(crate) const API_VERSIONS: Schema = Schema {
     fields: &[
         field("ClientSoftwareName", Kind::String).from(3),
         field("ClientSoftwareVersion", Kind::String).from(3),
     ],
 };
 
-pub(super) const CREATE_TOPICS: Schema = Schema {
+pub(crate) const CREATE_TOPICS: Schema = Schema {
     fields: &[
         structs::<CreatableTopic>(
             "Topics",
@@ -133,7 +116,7 @@ pub(super) const CREATE_TOPICS: Schema = Schema {
     ],
 };
 
-pub(super) const DELETE_TOPICS: Schema = Schema {
+pub(crate) const DELETE_TOPICS: Schema = Schema {
     fields: &[
         structs::<DeleteTopicState>(
             "Topics",
@@ -148,7 +131,7 @@ pub(super) const DELETE_TOPICS: Schema = Schema {
     ],
 };
 
-pub(super) const DELETE_RECORDS: Schema = Schema {
+pub(crate) const DELETE_RECORDS: Schema = Schema {
     fields: &[
         structs::<DeleteRecordsTopic>(
             "Topics",
@@ -167,7 +150,7 @@ pub(super) const DELETE_RECORDS: Schema = Schema {
     ],
 };
 
-pub(super) const DESCRIBE_CONFIGS: Schema = Schema {
+pub(crate) const DESCRIBE_CONFIGS: Schema = Schema {
     fields: &[
         structs::<DescribeConfigsResource>(
             "Resources",
@@ -182,7 +165,7 @@ pub(super) const DESCRIBE_CONFIGS: Schema = Schema {
     ],
 };
 
-pub(super) const CREATE_PARTITIONS: Schema = Schema {
+pub(crate) const CREATE_PARTITIONS: Schema = Schema {
     fields: &[
         structs::<CreatePartitionsTopic>(
             "Topics",
@@ -201,7 +184,7 @@ pub(super) const CREATE_PARTITIONS: Schema = Schema {
     ],
 };
 
-pub(super) const INCREMENTAL_ALTER_CONFIGS: Schema = Schema {
+pub(crate) const INCREMENTAL_ALTER_CONFIGS: Schema = Schema {
     fields: &[
         structs::<AlterConfigsResource>(
             "Resources",
@@ -222,7 +205,7 @@ pub(super) const INCREMENTAL_ALTER_CONFIGS: Schema = Schema {
     ],
 };
 
-pub(super) const DESCRIBE_CLUSTER: Schema = Schema {
+pub(crate) const DESCRIBE_CLUSTER: Schema = Schema {
     fields: &[
         field("IncludeClusterAuthorizedOperations", Kind::Int8),
         field("EndpointType", Kind::Int8).from(1),
@@ -230,7 +213,7 @@ pub(super) const DESCRIBE_CLUSTER: Schema = Schema {
     ],
 };
 
-pub(super) const ELECT_LEADERS: Schema = Schema {
+pub(crate) const ELECT_LEADERS: Schema = Schema {
     fields: &[
         field("ElectionType", Kind::Int8).from(1),
         structs::<elect_leaders_request::TopicPartitions>(
@@ -245,7 +228,7 @@ pub(super) const ELECT_LEADERS: Schema = Schema {
     ],
 };
 
-pub(super) const ALTER_PARTITION: Schema = Schema {
+pub(crate) const ALTER_PARTITION: Schema = Schema {
     fields: &[
         field("BrokerId", Kind::Int32),
         field("BrokerEpoch", Kind::Int64),
@@ -276,7 +259,7 @@ pub(super) const ALTER_PARTITION: Schema = Schema {
     ],
 };
 
-pub(super) const BROKER_REGISTRATION: Schema = Schema {
+pub(crate) const BROKER_REGISTRATION: Schema = Schema {
     fields: &[
         field("BrokerId", Kind::Int32),
         field("ClusterId", Kind::String),
@@ -305,7 +288,7 @@ pub(super) const BROKER_REGISTRATION: Schema = Schema {
     ],
 };
 
-pub(super) const BROKER_HEARTBEAT: Schema = Schema {
+pub(crate) const BROKER_HEARTBEAT: Schema = Schema {
     fields: &[
         field("BrokerId", Kind::Int32),
         field("BrokerEpoch", Kind::Int64),
