@@ -33,6 +33,7 @@
 //! Machines are modules; each says at its top what it decides, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
 pub mod batch;
+mod boundary;
 pub mod broker;
 pub mod client;
 mod cluster;
@@ -48,6 +49,8 @@ pub mod peer;
 pub mod planted;
 pub mod protocol;
 pub mod raft;
+mod replica_manager;
 pub mod replication;
+mod request;
 pub mod storage;
 pub mod time;

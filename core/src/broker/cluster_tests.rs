@@ -313,18 +313,15 @@ impl Net {
     }
 
     /// What each broker waits for, by the machine that does.
-    fn deadlines(&self) -> Vec<[(&'static str, Option<Instant>); 7]> {
+    fn deadlines(&self) -> Vec<[(&'static str, Option<Instant>); 4]> {
         let brokers = self.nodes.iter().filter_map(|node| node.broker.as_ref());
         let of = |broker: &Broker| {
             let cluster = broker.cluster.as_ref();
             [
-                ("partitions", broker.partitions.deadline()),
+                ("replicas", broker.replicas.deadline()),
                 ("frontend", broker.frontend.deadline()),
                 ("cluster", cluster.and_then(|cluster| cluster.deadline())),
                 ("links", broker.links.deadline()),
-                ("fetchers", broker.fetchers.deadline()),
-                ("proposals", broker.isr_proposals.deadline()),
-                ("marks", broker.synced_marks.deadline()),
             ]
         };
         brokers.map(of).collect()

@@ -1,13 +1,10 @@
-//! Configs that changed: handed to the partitions and the driver, and named where they do nothing.
-
-use std::sync::Arc;
+//! Configs that changed: handed to the driver, and named where they do nothing.
 
 use super::{Broker, Output, Stage};
 use crate::{
     config::topic_key,
     controller::image::{ConfigResource, ResourceKind},
     event::Event,
-    replication::Partition,
 };
 
 impl Broker {
@@ -41,7 +38,7 @@ impl Broker {
     }
 
     /// Tells the driver how many connections there may be, where that has changed.
-    pub(super) fn limit_connections(&mut self) {
+    fn limit_connections(&mut self) {
         let Some(cluster) = self.cluster.as_deref() else {
             return;
         };
@@ -55,32 +52,19 @@ impl Broker {
         }
     }
 
-    /// A config changed: of one topic, or of the broker and with it of every topic that does not override it.
-    pub(super) fn apply_config(&mut self, resource: &ConfigResource) {
-        let Some(cluster) = self.cluster.as_deref_mut() else {
-            return;
-        };
-        let named = |(slot, partition): (_, &Partition)| (slot, partition.name().topic.clone());
-        let affected: Vec<_> = if resource.kind == ResourceKind::Topic {
-            self.tell_of_idle_configs(resource);
-            self.partitions
-                .of_topic(&resource.name)
-                .map(named)
-                .collect()
-        } else {
+    /// Resolves the broker's settings from the committed metadata.
+    pub(super) fn refresh_settings(&mut self) {
+        if let Some(cluster) = &mut self.cluster {
             cluster.refresh_settings();
-            self.limit_connections();
-            self.partitions.iter().map(named).collect()
-        };
-        for (slot, topic) in affected {
-            let Some(cluster) = self.cluster.as_deref() else {
-                return;
-            };
-            let settings = Arc::new(cluster.topic_settings(topic.as_str()));
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, _, effects| {
-                partition.set_settings(settings, effects);
-            });
+        }
+        self.limit_connections();
+    }
+
+    pub(super) fn apply_config(&mut self, resource: &ConfigResource) {
+        if resource.kind == ResourceKind::Topic {
+            self.tell_of_idle_configs(resource);
+        } else {
+            self.refresh_settings();
         }
     }
 }

@@ -11,6 +11,7 @@ use crate::{
     ids::{ConnectionId, NodeId},
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
     raft,
+    replica_manager::LeaderCall,
     storage::Frame,
     time::Instant,
 };
@@ -22,10 +23,8 @@ pub(super) enum Caller {
     Replica(raft::CallId, Asked),
     /// Somebody who wants something of the active controller.
     Errand(ErrandId),
-    /// The fetcher of the leader that is called, by the number of the fetch.
-    Fetch(u64),
-    /// The same, by the number of the question.
-    Offset(u64),
+    /// The fetcher of the leader that is called.
+    Fetcher(LeaderCall),
 }
 
 /// The links, and the calls that are not answered.
@@ -125,6 +124,58 @@ impl Broker {
         }
     }
 
+    /// Updates the address from which followers fetch when a broker is the leader.
+    pub(super) fn address_broker(&mut self, node: NodeId) {
+        if node == self.config.node_id {
+            return;
+        }
+        let listener = self.config.inter_broker_listener();
+        let address = self.cluster.as_ref().and_then(|cluster| {
+            let mut endpoints = cluster.image().broker(node)?.endpoints.iter();
+            let endpoint = endpoints.find(|endpoint| endpoint.name == listener)?;
+            Some(Address::new(&endpoint.host, endpoint.port))
+        });
+        self.links
+            .set_address(self.now.instant, node, Lane::Replication, address);
+    }
+
+    pub(super) fn address_brokers(&mut self) {
+        let nodes: Vec<NodeId> = self
+            .cluster
+            .iter()
+            .flat_map(|cluster| cluster.image().brokers().keys().copied())
+            .collect();
+        for node in nodes {
+            self.address_broker(node);
+        }
+    }
+
+    /// Sends the replica manager's requests to leaders and to the controller.
+    pub(super) fn settle_replication(&mut self) -> bool {
+        if !self.serves_partitions() {
+            return false;
+        }
+        let mut busy = false;
+        loop {
+            let (replicas, mut env) = self.replicas();
+            let Some((leader, id, call)) = replicas.poll_leader_call(&mut env) else {
+                break;
+            };
+            busy = true;
+            let route = (leader, Lane::Replication);
+            self.links
+                .call(self.now.instant, route, Caller::Fetcher(id), call);
+        }
+        let (replicas, env) = self.replicas();
+        if let Some((number, request)) = replicas.poll_alter_partition(&env)
+            && let Some(cluster) = &mut self.cluster
+        {
+            busy = true;
+            cluster.propose(self.now, number, request);
+        }
+        busy
+    }
+
     /// Takes what came over links, and hands out what is to go over them.
     pub(super) fn settle_links(&mut self) -> bool {
         let mut busy = false;
@@ -137,8 +188,10 @@ impl Broker {
                         cluster.on_peer_answer(self.now, &mut self.storage, node, call, outcome);
                     }
                 }
-                Caller::Fetch(number) => self.on_fetch_answer(node, number, outcome),
-                Caller::Offset(number) => self.on_offset_answer(node, number, outcome),
+                Caller::Fetcher(call) => {
+                    let (replicas, mut env) = self.replicas();
+                    replicas.on_leader_response(&mut env, node, call, outcome.ok());
+                }
                 Caller::Errand(id) => {
                     if let Some(cluster) = &mut self.cluster {
                         cluster.on_controller_answer(self.now, node, id, outcome);

@@ -17,57 +17,36 @@
 //! After every [`Broker::handle`] the host takes all outputs. It may delay or fail storage as it likes: what must wait, waits in
 //! here. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
 
-mod boundary;
-mod checkpointing;
-mod config;
 mod configs;
-mod cuts;
-mod duties;
-mod housekeeping;
 mod joining;
-mod leftovers;
 mod links;
-mod opener;
 mod probe;
-mod replicating;
 mod routing;
-mod stale_names;
 mod starting;
 mod stopping;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
-pub use boundary::{Input, Output};
-pub use config::{BrokerConfig, Identity, Listener, Voter};
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use self::{
-    cuts::{AwaitedCheckpoint, PendingCuts},
-    housekeeping::Housekeeping,
-    leftovers::Leftovers,
-    links::Links,
-    opener::Opener,
-    stale_names::StaleNames,
-    stopping::Stopping,
-};
+use self::{links::Links, stopping::Stopping};
+pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, OverrideMap, StaticConfig},
     event::Event,
     frontend::{Budget, Frontend, Services, SessionIds},
-    ids::{Offset, TopicPartition},
-    logdir::{CheckpointKind, Checkpoints, Found, LogStarts, Startup, SyncedMarks},
-    replication::{Context, Fetchers, IsrProposals, Partitions, ReplicationConfig, SlotId},
+    logdir::Startup,
+    replica_manager::{Env, LOG_DIR, ReplicaManager},
+    replication::Context,
     storage::{FilePath, LogDirId, Owner, StorageQueue},
     time::{Instant, Now},
 };
 
-/// Who owns which storage operations; partitions own the rest.
+/// The owner of the metadata log's storage operations; the replica manager owns the rest.
 const RAFT: Owner = Owner(1);
-const LOG_DIR: Owner = Owner(2);
-const FLUSHER: Owner = Owner(3);
 
 /// One broker: every decision of one node.
 #[derive(Debug)]
@@ -79,41 +58,17 @@ pub struct Broker {
     now: Now,
     storage: StorageQueue,
     outputs: VecDeque<Output>,
-    root: FilePath,
     stage: Stage,
-    found: Found,
-    marks: BTreeMap<TopicPartition, Marks>,
     cluster: Option<Box<Cluster>>,
     links: Links,
     frontend: Frontend,
-    partitions: Partitions,
-    log_starts: LogStarts<SlotId>,
-    checkpoints: Checkpoints,
-    synced_marks: SyncedMarks,
-    housekeeping: Option<Housekeeping>,
-    opener: Opener,
-    cuts: PendingCuts,
-    new_starts: AwaitedCheckpoint,
-    new_watermarks: AwaitedCheckpoint,
-    fetchers: Fetchers,
-    isr_proposals: IsrProposals,
+    replicas: ReplicaManager,
     /// Whether consumers are sent to replicas near them.
     reads_near: bool,
-    stale_names: StaleNames,
-    leftovers: Leftovers,
-    watermarks_moved: bool,
     /// What the driver was last told of `max.connections` and `max.connections.per.ip`.
     connection_limits: Option<(i32, i32)>,
     /// The topic whose configs changed last, and those of them that do nothing.
     idle_configs: (String, Vec<&'static str>),
-}
-
-/// What the checkpoints know of a log that was not opened yet.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Marks {
-    recovery_point: Offset,
-    log_start: Offset,
-    high_watermark: Offset,
 }
 
 #[derive(Debug)]
@@ -157,12 +112,7 @@ impl Broker {
             now,
             storage,
             outputs: VecDeque::new(),
-            checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
-            synced_marks: SyncedMarks::new(LOG_DIR, &root),
-            root,
             stage: Stage::Reading(Box::new(startup)),
-            found: Found::default(),
-            marks: BTreeMap::new(),
             cluster: None,
             frontend: Frontend::new(
                 Budget::default(),
@@ -170,19 +120,8 @@ impl Broker {
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),
-            partitions: Partitions::new(FLUSHER),
-            log_starts: LogStarts::default(),
-            housekeeping: None,
-            opener: Opener::default(),
-            cuts: PendingCuts::default(),
-            new_starts: AwaitedCheckpoint::default(),
-            new_watermarks: AwaitedCheckpoint::default(),
-            fetchers: Fetchers::new(ReplicationConfig::default()),
-            isr_proposals: IsrProposals::default(),
+            replicas: ReplicaManager::new(config.node_id, root),
             reads_near: settings.reads_near_replicas,
-            stale_names: StaleNames::default(),
-            leftovers: Leftovers::default(),
-            watermarks_moved: false,
             connection_limits: None,
             idle_configs: Default::default(),
             identity,
@@ -222,29 +161,13 @@ impl Broker {
             _ => None,
         };
         let deadlines = [
-            self.partitions.deadline(),
+            self.replicas.deadline(),
             self.frontend.deadline(),
             self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
-            self.housekeeping.as_ref().map(Housekeeping::deadline),
-            self.synced_marks.deadline(),
-            self.cuts.deadline().filter(|_| self.is_serving()),
-            self.deadline_of(&self.new_starts, CheckpointKind::LogStart),
-            self.deadline_of(&self.new_watermarks, CheckpointKind::HighWatermark),
-            self.stale_names.deadline(),
-            self.leftovers.deadline(),
-            self.fetchers.deadline(),
-            self.isr_proposals.deadline(),
             self.links.deadline(),
             stopping,
         ];
         deadlines.into_iter().flatten().min()
-    }
-
-    /// Returns when a checkpoint is tried again that logs wait for; one that is being written first ends.
-    fn deadline_of(&self, awaited: &AwaitedCheckpoint, kind: CheckpointKind) -> Option<Instant> {
-        awaited
-            .deadline()
-            .filter(|_| !self.checkpoints.is_writing(kind))
     }
 
     /// Returns what white-box checkers may see.
@@ -279,13 +202,8 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
-        self.free_stale_names();
-        self.write_log_starts();
-        self.write_lowered_recovery_points();
-        self.write_lowered_watermarks();
-        self.open_more();
-        self.write_synced_marks();
-        self.partitions.flush(&mut self.storage);
+        let (replicas, mut env) = self.replicas();
+        replicas.end_turn(&mut env);
         self.step_stopping();
     }
 
@@ -310,14 +228,19 @@ impl Broker {
         self.outputs.push_back(Output::Event(event));
     }
 
-    const fn context(&mut self) -> (&mut Partitions, Context<'_>) {
-        let planted = self.config.planted;
-        let context = Context {
-            now: self.now,
-            storage: &mut self.storage,
-            planted,
+    /// Returns the replica manager with everything that it borrows for a step.
+    fn replicas(&mut self) -> (&mut ReplicaManager, Env<'_>) {
+        let env = Env {
+            io: Context {
+                now: self.now,
+                storage: &mut self.storage,
+                planted: self.config.planted,
+            },
+            outputs: &mut self.outputs,
+            rng: &mut self.rng,
+            cluster: self.cluster.as_deref(),
         };
-        (&mut self.partitions, context)
+        (&mut self.replicas, env)
     }
 
     /// Runs a step of the frontend with all that requests may use; `None` before the cluster is known.
@@ -326,17 +249,26 @@ impl Broker {
         step: impl FnOnce(&mut Frontend, &mut Services<'_>) -> R,
     ) -> Option<R> {
         let cluster = self.cluster.as_deref_mut()?;
+        let (partitions, log_starts) = self.replicas.for_clients();
         let mut services = Services {
             now: self.now,
             planted: self.config.planted,
             storage: &mut self.storage,
             outputs: &mut self.outputs,
-            partitions: &mut self.partitions,
-            log_starts: &mut self.log_starts,
+            partitions,
+            log_starts,
             cluster,
             reads_near: self.reads_near,
         };
         Some(step(&mut self.frontend, &mut services))
+    }
+
+    /// Returns whether partitions follow the metadata in this stage.
+    const fn serves_partitions(&self) -> bool {
+        matches!(
+            self.stage,
+            Stage::Registered | Stage::Running | Stage::Stopping(_)
+        )
     }
 
     const fn is_serving(&self) -> bool {

@@ -4,6 +4,7 @@ use super::Broker;
 use crate::{
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::LogState,
+    raft::Raft,
     replication::{FlushRule, Leadership, Partition, PartitionState},
 };
 
@@ -97,7 +98,7 @@ pub(super) fn take(broker: &Broker) -> Probe {
     let quorum = broker
         .cluster
         .as_ref()
-        .map(|cluster| cluster.quorum_probe())
+        .map(|cluster| quorum(cluster.raft()))
         .unwrap_or_default();
     let voter_ends = broker
         .cluster
@@ -105,7 +106,8 @@ pub(super) fn take(broker: &Broker) -> Probe {
         .map(|cluster| cluster.raft().counted_ends())
         .unwrap_or_default();
     let mut partitions: Vec<PartitionProbe> = broker
-        .partitions
+        .replicas
+        .partitions()
         .iter()
         .map(|(_, partition)| of(partition))
         .collect();
@@ -117,6 +119,21 @@ pub(super) fn take(broker: &Broker) -> Probe {
         voter_ends,
         partitions,
         unanswered: broker.frontend.unanswered(),
+    }
+}
+
+fn quorum(raft: &Raft) -> QuorumProbe {
+    let raft = raft.probe();
+    QuorumProbe {
+        epoch: raft.epoch,
+        log_start: raft.log_start,
+        log_end: raft.log_end,
+        flushed: raft.flushed_end,
+        committed: raft.high_watermark,
+        leader: raft.leader,
+        voted_epoch: raft.voted_epoch,
+        voted: raft.voted.map(|voted| voted.id),
+        snapshot: raft.latest_snapshot.map(|snapshot| snapshot.end_offset),
     }
 }
 

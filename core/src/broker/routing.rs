@@ -1,10 +1,10 @@
 //! Inputs to machines, and what machines say to one another.
 
-use super::{Broker, FLUSHER, Input, LOG_DIR, RAFT, Stage, housekeeping::Chore};
+use super::{Broker, Input, LOG_DIR, RAFT, Stage};
 use crate::{
     event::Event,
     protocol::Listener,
-    replication::{Outcome, SlotId},
+    replica_manager::{Origin, PartitionChange, ReplicaEvent},
     storage::{Completion, Owner, StorageFault},
 };
 
@@ -56,27 +56,20 @@ impl Broker {
             Owner::NOBODY => {}
             RAFT => self.on_raft_completion(completion),
             LOG_DIR => self.on_log_dir_completion(completion),
-            FLUSHER => self.on_flushed(completion),
-            owner => {
-                if let Some(slot) = SlotId::of(owner) {
-                    let (partitions, mut context) = self.context();
-                    partitions.on_completion(&mut context, slot, completion);
-                }
-            }
+            _ => self.on_replica_completion(completion),
         }
     }
 
-    fn on_flushed(&mut self, completion: Completion) {
-        let result = completion.result.map(|_| ());
-        let (partitions, mut context) = self.context();
-        if let Err(fault) = partitions.on_flushed(&mut context, completion.id, result) {
-            let path = self.root.clone();
-            self.give_up_log_dir(path, fault);
+    pub(super) fn on_replica_completion(&mut self, completion: Completion) {
+        let (replicas, mut env) = self.replicas();
+        replicas.on_completion(&mut env, completion);
+        while let Some(event) = self.replicas.logs().poll_event() {
+            self.route_replica_event(event);
         }
     }
 
     /// A failed sync, or a device that fails: which bytes are durable is unknown from now on.
-    pub(super) fn give_up_log_dir(&mut self, path: crate::storage::FilePath, fault: StorageFault) {
+    fn give_up_log_dir(&mut self, path: crate::storage::FilePath, fault: StorageFault) {
         let message = format!(
             "the log directory failed ({path}: {fault}); which bytes written since the last sync are on disk is unknown, \
              records of topics with flush.messages=1 were not acknowledged without one; check the disk and start again"
@@ -86,60 +79,59 @@ impl Broker {
     }
 
     fn on_timeout(&mut self) {
-        let (partitions, mut context) = self.context();
-        partitions.on_timeout(&mut context);
+        let (replicas, mut env) = self.replicas();
+        replicas.on_timeout(&mut env);
         self.with_frontend(|frontend, services| frontend.on_timeout(services));
-        let now = self.now.instant;
-        self.links.on_timeout(now);
+        self.links.on_timeout(self.now.instant);
         self.on_raft_timeout();
-        self.synced_marks.on_timeout(&mut self.storage, now);
-        self.leftovers.on_timeout(&mut self.storage, LOG_DIR, now);
-        self.stale_names.on_timeout(now);
-        while let Some(chore) = self
-            .housekeeping
-            .as_mut()
-            .and_then(|chores| chores.pop(now))
-        {
-            match chore {
-                Chore::Retention => self.apply_retention(),
-                Chore::RecoveryPoints => self.checkpoint_recovery_points(),
-                Chore::HighWatermarks => self.checkpoint_high_watermarks(),
-            }
-        }
+        let (replicas, mut env) = self.replicas();
+        replicas.run_housekeeping(&mut env);
     }
 
-    /// Hands outcomes of partitions to the requests that wait for them.
+    /// Routes the results and changes of partitions.
     pub(super) fn settle_partitions(&mut self) -> bool {
         let mut busy = false;
-        while let Some(outcome) = self.partitions.poll_outcome() {
+        while !matches!(self.stage, Stage::Failed) {
+            let (replicas, mut env) = self.replicas();
+            let Some(event) = replicas.poll_event(&mut env) else {
+                break;
+            };
             busy = true;
-            match outcome {
-                Outcome::SyncFailed(path, fault) => return self.give_up(path, fault),
-                Outcome::RetentionDue(slot, start) => self.log_starts.want(slot, start),
-                Outcome::Unlinked(name) => self.stale_names.unlinked(&name),
-                Outcome::Foreign(slot, folder) => self.on_foreign(slot, folder),
-                Outcome::Closed(slot) => self.on_log_closed(slot),
-                Outcome::Opened(slot) => {
-                    self.opener.finished(slot);
-                    self.with_frontend(|frontend, services| frontend.on_outcome(services, outcome));
-                    self.on_opened_late(slot);
-                }
-                Outcome::Moved(_) => {
-                    self.watermarks_moved = true;
-                    self.with_frontend(|frontend, services| frontend.on_outcome(services, outcome));
-                }
-                Outcome::Told(event) => self.tell(event),
-                outcome => {
-                    self.with_frontend(|frontend, services| frontend.on_outcome(services, outcome));
-                }
-            }
+            self.route_replica_event(event);
         }
         busy
     }
 
-    fn give_up(&mut self, path: crate::storage::FilePath, fault: StorageFault) -> bool {
-        self.give_up_log_dir(path, fault);
-        false
+    pub(super) fn settle_duties(&mut self) -> bool {
+        let (replicas, mut env) = self.replicas();
+        let busy = replicas.truncate_logs(&mut env) || replicas.partitions().has_duties();
+        while let Some(event) = self.replicas.poll_duty() {
+            self.route_replica_event(event);
+        }
+        busy
+    }
+
+    fn route_replica_event(&mut self, event: ReplicaEvent) {
+        match event {
+            ReplicaEvent::Completed(Origin::Client, completed) => {
+                self.with_frontend(|frontend, services| frontend.on_completed(services, completed));
+            }
+            ReplicaEvent::Completed(Origin::GroupCoordinator, _) => {
+                unreachable!("only clients append and read");
+            }
+            ReplicaEvent::Partition(slot, change) => {
+                self.with_frontend(|frontend, services| {
+                    frontend.on_partition_change(services, slot, change);
+                });
+                if matches!(change, PartitionChange::Opened) {
+                    self.on_opened_late(slot);
+                }
+            }
+            ReplicaEvent::LogClosed(slot) => self.on_log_closed(slot),
+            ReplicaEvent::IdentityWritten => self.on_identified(),
+            ReplicaEvent::LogDirFailed(path, fault) => self.give_up_log_dir(path, fault),
+            ReplicaEvent::MarkedClean => self.on_marked_clean(),
+        }
     }
 
     /// Carries what other replicas of the metadata log ask to this node's, and its answers back.
@@ -176,18 +168,5 @@ impl Broker {
             }
         }
         busy
-    }
-
-    /// Opens logs that nobody waits for, a few at a time.
-    pub(super) fn open_more(&mut self) {
-        if matches!(self.stage, Stage::Stopping(_)) {
-            return;
-        }
-        while let Some(slot) = self.opener.next() {
-            let (partitions, mut context) = self.context();
-            if partitions.open(&mut context, slot) {
-                self.opener.started(slot);
-            }
-        }
     }
 }

@@ -3,12 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Broker, Output, Stage};
-use crate::{
-    event::Event,
-    logdir::{CheckpointKind, files},
-    replication::{PartitionState, SlotId},
-    time::Instant,
-};
+use crate::{event::Event, replication::SlotId, time::Instant};
 
 /// How long the controller may take to move leaderships to other brokers.
 const HANDING_MS_MAX: u64 = 15_000;
@@ -45,12 +40,7 @@ pub(super) enum Stopping {
         until: Option<Instant>,
     },
     /// Checkpoints are written.
-    Checkpointing {
-        /// Files not durable yet.
-        left: Vec<CheckpointKind>,
-        /// Whether every log was closed.
-        closed: bool,
-    },
+    Checkpointing,
     /// The clean marker is written.
     Marking,
     /// All is done.
@@ -62,14 +52,9 @@ impl Stopping {
         match self {
             Self::Handing { until, .. } | Self::Answering { until } => Some(*until),
             Self::Closing { until, .. } => *until,
-            Self::Checkpointing { .. } | Self::Marking | Self::Done => None,
+            Self::Checkpointing | Self::Marking | Self::Done => None,
         }
     }
-}
-
-/// Whether a log closes, now or when it is open.
-const fn may_close(state: PartitionState) -> bool {
-    matches!(state, PartitionState::Open | PartitionState::Opening)
 }
 
 impl Broker {
@@ -87,6 +72,7 @@ impl Broker {
         match &mut self.cluster {
             Some(cluster) if cluster.has_other_brokers() => {
                 cluster.shut_down(now);
+                self.replicas.logs().begin_handover();
                 let until = now.instant.plus_millis(HANDING_MS_MAX);
                 let since = now.instant;
                 self.stage = Stage::Stopping(Stopping::Handing { since, until });
@@ -103,6 +89,7 @@ impl Broker {
     }
 
     fn answer_last(&mut self) {
+        self.replicas.logs().begin_draining();
         self.with_frontend(|frontend, services| frontend.release(services));
         let until = self.now.instant.plus_millis(ANSWERS_MS_MAX);
         self.stage = Stage::Stopping(Stopping::Answering { until });
@@ -136,19 +123,17 @@ impl Broker {
                 until,
             } => {
                 // A log that went offline meanwhile never closes.
-                let is_open = |slot: &SlotId| {
-                    let partition = self.partitions.get(*slot);
-                    partition.is_some_and(|partition| may_close(partition.state()))
-                };
-                let closed = !open.iter().any(is_open) && !metadata && self.partitions.is_flushed();
+                let is_open = |slot: &SlotId| self.replicas.must_close(*slot);
+                let closed = !open.iter().any(is_open)
+                    && !metadata
+                    && self.replicas.partitions().is_flushed();
                 if closed || until.is_none_or(|until| until <= now) {
                     self.write_last_checkpoints(closed);
                 }
             }
-            Stopping::Checkpointing { left, closed } => {
-                if left.is_empty() {
-                    let closed = *closed;
-                    self.mark_clean(closed);
+            Stopping::Checkpointing => {
+                if self.replicas.logs().has_final_checkpoints() {
+                    self.mark_clean();
                 }
             }
             Stopping::Marking | Stopping::Done => {}
@@ -156,11 +141,9 @@ impl Broker {
     }
 
     fn close_logs(&mut self) {
-        let slots: Vec<SlotId> = self
-            .partitions
-            .iter()
-            .filter(|(_, partition)| may_close(partition.state()))
-            .map(|(slot, _)| slot)
+        let slots = self.replicas.partitions().iter().map(|(slot, _)| slot);
+        let slots: Vec<SlotId> = slots
+            .filter(|slot| self.replicas.must_close(*slot))
             .collect();
         let open = slots.iter().copied().collect();
         let until = self.now.instant.plus_millis(CLOSING_MS_MAX);
@@ -170,19 +153,18 @@ impl Broker {
             until: Some(until),
         });
         // The last checkpoints are written once the logs are closed: no other may begin from now on.
-        self.housekeeping = None;
+        self.replicas.logs().stop_housekeeping();
         if let Some(cluster) = &mut self.cluster {
             cluster.close(self.now, &mut self.storage);
         }
         for slot in slots {
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, log, effects| {
-                partition.close(log, effects);
-            });
+            let (replicas, mut env) = self.replicas();
+            replicas.close_log(&mut env, slot);
         }
         self.settle_partitions();
         self.settle_cluster();
-        self.partitions.flush(&mut self.storage);
+        let (replicas, mut env) = self.replicas();
+        replicas.flush(&mut env);
     }
 
     /// Closes a log that was still opening when the stop began: only a log that was closed can be vouched for.
@@ -190,10 +172,8 @@ impl Broker {
         let Stage::Stopping(Stopping::Closing { .. }) = &self.stage else {
             return;
         };
-        let (partitions, mut context) = self.context();
-        partitions.with(&mut context, slot, |partition, log, effects| {
-            partition.close(log, effects);
-        });
+        let (replicas, mut env) = self.replicas();
+        replicas.close_log(&mut env, slot);
     }
 
     pub(super) fn on_metadata_closed(&mut self) {
@@ -209,81 +189,27 @@ impl Broker {
     }
 
     fn write_last_checkpoints(&mut self, closed: bool) {
-        let files = [
-            (
-                CheckpointKind::RecoveryPoint,
-                self.recovery_point_checkpoint(),
-            ),
-            (CheckpointKind::LogStart, self.log_start_checkpoint()),
-            (
-                CheckpointKind::HighWatermark,
-                self.high_watermark_checkpoint(),
-            ),
-        ];
-        // An older replacement of the same file must not be the last one.
-        if files
-            .iter()
-            .any(|(kind, _)| self.checkpoints.is_writing(*kind))
-        {
-            // Its completion takes the next step: a deadline that has passed would only be due again and again.
-            if let Stage::Stopping(Stopping::Closing { until, .. }) = &mut self.stage
-                && until.is_some_and(|until| until <= self.now.instant)
-            {
-                *until = None;
-            }
-            return;
-        }
-        let left = files.iter().map(|(kind, _)| *kind).collect();
-        self.stage = Stage::Stopping(Stopping::Checkpointing { left, closed });
-        for (kind, content) in files {
-            self.checkpoints.write(&mut self.storage, kind, content);
+        let (replicas, mut env) = self.replicas();
+        if replicas.write_final_checkpoints(&mut env, closed) {
+            self.stage = Stage::Stopping(Stopping::Checkpointing);
+        } else if let Stage::Stopping(Stopping::Closing { until, .. }) = &mut self.stage {
+            // The older write's completion takes the next step; an expired deadline would fire again and again.
+            until.take_if(|until| *until <= self.now.instant);
         }
     }
 
-    pub(super) fn on_stop_file_written(&mut self, written: CheckpointKind) {
-        match &mut self.stage {
-            Stage::Stopping(Stopping::Checkpointing { left, .. }) => {
-                left.retain(|kind| *kind != written);
-            }
-            Stage::Stopping(Stopping::Marking) if written == CheckpointKind::CleanShutdown => {
-                self.tell(Event::CleanShutdown { found: false });
-                self.finish_stop();
-            }
-            _ => {}
+    fn mark_clean(&mut self) {
+        let (replicas, mut env) = self.replicas();
+        if replicas.mark_clean(&mut env) {
+            self.stage = Stage::Stopping(Stopping::Marking);
+        } else {
+            self.finish_stop();
         }
     }
 
-    /// Goes on without a file that the disk had no room for. A marker beside older recovery points would say that logs end there.
-    pub(super) fn on_stop_file_failed(&mut self, failed: CheckpointKind) {
-        if let Stage::Stopping(Stopping::Checkpointing { closed, .. }) = &mut self.stage {
-            *closed &= failed != CheckpointKind::RecoveryPoint;
-        }
-        self.on_stop_file_written(failed);
-    }
-
-    /// Vouches for every log, if every log can be vouched for.
-    fn mark_clean(&mut self, closed: bool) {
-        let vouched = closed
-            && self
-                .partitions
-                .iter()
-                .all(|(_, partition)| match partition.state() {
-                    PartitionState::Open | PartitionState::Deleted => true,
-                    // Never opened: as good as it was found.
-                    PartitionState::Closed => partition.is_vouched(),
-                    PartitionState::Opening | PartitionState::Offline(_) => false,
-                });
-        let epoch = self
-            .cluster
-            .as_ref()
-            .and_then(|cluster| cluster.broker_epoch());
-        let Some(epoch) = epoch.filter(|_| vouched) else {
-            return self.finish_stop();
-        };
-        self.stage = Stage::Stopping(Stopping::Marking);
-        let content = files::encode_clean_shutdown(epoch);
-        self.checkpoints
-            .write(&mut self.storage, CheckpointKind::CleanShutdown, content);
+    pub(super) fn on_marked_clean(&mut self) {
+        self.tell(Event::CleanShutdown { found: false });
+        self.finish_stop();
     }
 
     fn finish_stop(&mut self) {

@@ -2,7 +2,7 @@
 
 use super::{ErrandId, ReplyTo, quorum::Asked};
 use crate::{
-    broker::BrokerConfig,
+    boundary::BrokerConfig,
     config::StaticConfig,
     controller::{ControllerReply, image::Change},
     event::Event,

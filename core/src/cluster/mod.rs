@@ -36,7 +36,6 @@ use self::{
     watch::Watch,
 };
 use crate::{
-    broker::QuorumProbe,
     config::{BrokerSettings, StaticConfig},
     controller::{
         Controller, ControllerOutput, ControllerReply, ControllerRequest, Ticket,
@@ -45,7 +44,6 @@ use crate::{
         records::{EndpointV1, Record, RecordError},
         refusal,
     },
-    frontend::Call,
     ids::{NodeId, Offset, Uuid},
     planted::PlantedSet,
     protocol::{
@@ -57,6 +55,7 @@ use crate::{
     },
     raft::{AppendError, LocalReplica, Raft, RaftContext, ReplicaKey, wire},
     replication::TopicSettings,
+    request::Call,
     storage::{Completion, LogDirId, StorageQueue},
     time::{Instant, Now},
 };
@@ -414,21 +413,6 @@ impl Cluster {
     /// Returns the synced mark of the metadata log.
     pub(crate) fn recovery_point(&self) -> Offset {
         self.raft.recovery_point()
-    }
-
-    pub(crate) fn quorum_probe(&self) -> QuorumProbe {
-        let raft = self.raft.probe();
-        QuorumProbe {
-            epoch: raft.epoch,
-            log_start: raft.log_start,
-            log_end: raft.log_end,
-            flushed: raft.flushed_end,
-            committed: raft.high_watermark,
-            leader: raft.leader,
-            voted_epoch: raft.voted_epoch,
-            voted: raft.voted.map(|voted| voted.id),
-            snapshot: raft.latest_snapshot.map(|snapshot| snapshot.end_offset),
-        }
     }
 }
 

@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use crate::{
-    frontend::Call,
     protocol::messages::{AlterConfigsResourceResponse, MetadataRequestData},
+    request::Call,
 };
 
 /// Who waits for a reply.

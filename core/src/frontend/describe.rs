@@ -2,7 +2,7 @@
 
 use super::{Call, Frontend, Services, metadata};
 use crate::{
-    broker::Output,
+    boundary::Output,
     cluster::{Cluster, ReplyTo},
     controller::{ControllerRequest, decide::MESSAGES_PER_ANSWER_MAX},
     event::Event,

@@ -3,21 +3,22 @@
 //! A request is decoded, waits until the logs it names are open, is executed by its API's file, and is answered when what it
 //! waits for has happened. The frontend holds requests; it decides nothing about records or metadata.
 
-use std::{collections::VecDeque, net::IpAddr};
+use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
 use bytes::Bytes;
 
 use crate::{
-    broker::{self, Output},
+    boundary::{self, Output},
     event::Event,
-    forwarding::{self, ENVELOPE},
-    ids::{ConnectionId, Offset},
+    forwarding::{self, ENVELOPE, Principal},
+    ids::ConnectionId,
     protocol::{
         DecodeLimits, ErrorCode, FaultAction, Listener, Request, RequestBody, ResponseBody,
         decode_request, encode_response,
     },
     raft::{Endpoint, PeerReply, PeerRequest, PeerTicket},
-    replication::{Outcome, Partition, PartitionState, SlotId},
+    replica_manager::{Completed, PartitionChange},
+    replication::{Partition, PartitionState, SlotId},
     storage::Frame,
     time::Instant,
 };
@@ -42,21 +43,11 @@ use self::{
     fetch::News,
     opening::{OpeningRequests, is_unconfirmed},
 };
-pub use connection::{Budget, Connections, RequestToken};
+pub use crate::request::RequestToken;
+use crate::request::{Call, RequestContext};
+pub use connection::{Budget, Connections};
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
-
-/// A request being executed.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Call {
-    pub(crate) token: RequestToken,
-    pub(crate) version: i16,
-    pub(crate) correlation_id: i32,
-    /// Where the client is that asks.
-    pub(crate) client: IpAddr,
-    /// The number of the envelope that a broker sent the request in.
-    pub(crate) envelope: Option<i32>,
-}
 
 /// All that clients have under way.
 #[derive(Debug)]
@@ -66,7 +57,9 @@ pub(crate) struct Frontend {
     /// Connections of the quorum have a queue of their own: they are served before this broker serves anybody else.
     runnable_quorum: VecDeque<ConnectionId>,
     /// The listeners, by position.
-    listeners: Vec<broker::Listener>,
+    listeners: Vec<boundary::Listener>,
+    /// The principal of every connection: no listener authenticates.
+    anonymous: Arc<Principal>,
     opening: OpeningRequests,
     produces: produce::PendingProduces,
     fetches: fetch::ParkedFetches,
@@ -81,12 +74,13 @@ pub(crate) struct Frontend {
 impl Frontend {
     pub(crate) fn new(
         budget: Budget,
-        listeners: Vec<broker::Listener>,
+        listeners: Vec<boundary::Listener>,
         session_slots: usize,
         session_ids: SessionIds,
     ) -> Self {
         Self {
             listeners,
+            anonymous: Arc::new(Principal::anonymous()),
             connections: Connections::new(budget),
             runnable: VecDeque::new(),
             runnable_quorum: VecDeque::new(),
@@ -182,13 +176,24 @@ impl Frontend {
             client: self.connections.peer(token.connection),
             envelope: None,
         };
+        let context = RequestContext {
+            principal: Arc::clone(&self.anonymous),
+            client_id: header.client_id,
+            listener: self.connections.listener(token.connection).unwrap_or(0),
+        };
         match kind {
-            Listener::Broker => self.open_then_execute(services, call, body),
-            Listener::Controller => quorum::execute(self, services, call, body),
+            Listener::Broker => self.open_then_execute(services, call, context, body),
+            Listener::Controller => quorum::execute(self, services, call, &context, body),
         }
     }
 
-    fn execute(&mut self, services: &mut Services<'_>, call: Call, body: RequestBody) {
+    fn execute(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+        body: RequestBody,
+    ) {
         match body {
             RequestBody::Produce(request) => produce::execute(self, services, call, request),
             RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
@@ -221,27 +226,39 @@ impl Frontend {
         }
     }
 
-    /// Handles something that requests may wait for.
-    pub(crate) fn on_outcome(&mut self, services: &mut Services<'_>, outcome: Outcome) {
-        match outcome {
-            Outcome::Acknowledged(token, result) => {
+    /// Continues the request that started an append, read or lookup.
+    pub(crate) fn on_completed(&mut self, services: &mut Services<'_>, completed: Completed) {
+        match completed {
+            Completed::Append(token, result) => {
                 produce::on_acknowledged(self, services, token, result);
             }
-            Outcome::Read(id, result) => fetch::on_read(self, services, id, result),
-            Outcome::Lookup(id, result) => list_offsets::on_found(self, services, id, result),
-            Outcome::Opened(slot) => self.on_opened(services, slot),
-            Outcome::Moved(slot) => fetch::on_news(self, services, slot, News::Committed),
-            Outcome::Changed(slot) => {
+            Completed::Read(id, result) => fetch::on_read(self, services, id, result),
+            Completed::Lookup(id, result) => list_offsets::on_found(self, services, id, result),
+        }
+    }
+
+    /// Continues the requests that wait on a partition.
+    pub(crate) fn on_partition_change(
+        &mut self,
+        services: &mut Services<'_>,
+        slot: SlotId,
+        change: PartitionChange,
+    ) {
+        match change {
+            PartitionChange::Opened => self.on_opened(services, slot),
+            PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
+            PartitionChange::HighWatermark => fetch::on_news(self, services, slot, News::Committed),
+            PartitionChange::Role => {
                 fetch::on_news(self, services, slot, News::Changed);
                 delete_records::look_at(self, services, slot);
             }
-            // The broker itself takes these.
-            Outcome::RetentionDue(..)
-            | Outcome::Unlinked(_)
-            | Outcome::Foreign(..)
-            | Outcome::Closed(_)
-            | Outcome::SyncFailed(..) => {}
-            Outcome::Told(event) => services.outputs.push_back(Output::Event(event)),
+            PartitionChange::LogStart => {
+                fetch::on_start_moved(self, services, slot);
+                delete_records::look_at(self, services, slot);
+            }
+            PartitionChange::LogStartFailed => {
+                delete_records::on_start_failed(self, services, slot)
+            }
         }
     }
 
@@ -265,28 +282,7 @@ impl Frontend {
         fetch::release_all(self, services);
     }
 
-    /// Looks at the long polls of followers: a log has grown.
-    pub(crate) fn on_grown(&mut self, services: &mut Services<'_>, slot: SlotId) {
-        fetch::on_news(self, services, slot, News::Grown);
-    }
-
-    /// Answers what waited for a log start that is durable now; `None` if it cannot be.
-    pub(crate) fn on_start_moved(
-        &mut self,
-        services: &mut Services<'_>,
-        slot: SlotId,
-        start: Option<Offset>,
-    ) {
-        match start {
-            Some(_) => {
-                fetch::on_start_moved(self, services, slot);
-                delete_records::look_at(self, services, slot);
-            }
-            None => delete_records::on_start_failed(self, services, slot),
-        }
-    }
-
-    fn listener(&self, connection: ConnectionId) -> Option<&broker::Listener> {
+    fn listener(&self, connection: ConnectionId) -> Option<&boundary::Listener> {
         let at = self.connections.listener(connection).map(usize::from)?;
         self.listeners.get(at)
     }

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Call, Frontend, Services, TopicRef};
+use super::{Call, Frontend, RequestContext, Services, TopicRef};
 use crate::{ids::ConnectionId, protocol::RequestBody, replication::SlotId};
 
 /// Requests that wait for logs to open: one of a connection at most, since nothing starts behind it.
 #[derive(Debug, Default)]
 pub(super) struct OpeningRequests {
-    waiting: BTreeMap<ConnectionId, (Call, RequestBody, BTreeSet<SlotId>)>,
+    waiting: BTreeMap<ConnectionId, ((Call, RequestContext), RequestBody, BTreeSet<SlotId>)>,
     by_slot: BTreeMap<SlotId, BTreeSet<ConnectionId>>,
 }
 
@@ -41,6 +41,7 @@ impl Frontend {
         &mut self,
         services: &mut Services<'_>,
         call: Call,
+        context: RequestContext,
         body: RequestBody,
     ) {
         let mut closed = BTreeSet::new();
@@ -51,7 +52,7 @@ impl Frontend {
             }
         });
         if closed.is_empty() {
-            return self.execute(services, call, body);
+            return self.execute(services, call, &context, body);
         }
         let connection = call.token.connection;
         self.connections.hold(call.token, true);
@@ -61,7 +62,7 @@ impl Frontend {
         }
         self.opening
             .waiting
-            .insert(connection, (call, body, closed));
+            .insert(connection, ((call, context), body, closed));
     }
 
     pub(super) fn on_opened(&mut self, services: &mut Services<'_>, slot: SlotId) {
@@ -71,10 +72,10 @@ impl Frontend {
             };
             closed.remove(&slot);
             if closed.is_empty()
-                && let Some((call, body, _)) = self.opening.waiting.remove(&connection)
+                && let Some(((call, context), body, _)) = self.opening.waiting.remove(&connection)
             {
                 self.connections.hold(call.token, false);
-                self.execute(services, call, body);
+                self.execute(services, call, &context, body);
                 self.make_runnable(connection);
             }
         }

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Call, Frontend, RequestToken, Services, admin, describe};
+use super::{Call, Frontend, RequestContext, RequestToken, Services, admin, describe};
 use crate::{
-    broker::Output,
+    boundary::Output,
     forwarding,
     ids::ConnectionId,
     protocol::{EncodeError, Request, RequestBody, messages::EnvelopeRequestData},
@@ -45,16 +45,19 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     body: RequestBody,
 ) {
     match body {
         RequestBody::ApiVersions(_)
         | RequestBody::DescribeConfigs(_)
-        | RequestBody::DescribeQuorum(_) => frontend.execute(services, call, body),
+        | RequestBody::DescribeQuorum(_) => frontend.execute(services, call, context, body),
         RequestBody::DescribeCluster(request) => {
             describe::controllers(frontend, services, call, &request);
         }
-        RequestBody::Envelope(envelope) => open_envelope(frontend, services, call, &envelope),
+        RequestBody::Envelope(envelope) => {
+            open_envelope(frontend, services, call, context, &envelope)
+        }
         other => ask(frontend, services, call, other),
     }
 }
@@ -75,6 +78,7 @@ fn open_envelope(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     outer: Call,
+    context: &RequestContext,
     envelope: &EnvelopeRequestData,
 ) {
     match forwarding::unseal(envelope) {
@@ -87,7 +91,12 @@ fn open_envelope(
                 client: forwarded.client,
                 envelope: Some(outer.correlation_id),
             };
-            frontend.execute(services, call, body);
+            let context = RequestContext {
+                principal: forwarded.principal.into(),
+                client_id: header.client_id,
+                listener: context.listener,
+            };
+            frontend.execute(services, call, &context, body);
         }
         Err(error) => frontend.answer(services, outer, forwarding::refuse(error)),
     }

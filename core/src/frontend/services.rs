@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
-    broker::Output,
+    boundary::Output,
     cluster::Cluster,
     controller::image::TopicImage,
     ids::{Epoch, NodeId, TopicName, Uuid},

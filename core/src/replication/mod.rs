@@ -56,12 +56,12 @@ pub use partition::{
     Acknowledged, AppendFailure, AppendRefusal, FlushRule, Partition, PartitionDuty, PartitionState,
 };
 pub use partitions::{Context, Outcome, Partitions};
-pub use payload::PayloadFault;
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};
 pub use settings::TopicSettings;
 pub use slot::SlotId;
 
+pub use crate::event::PayloadFault;
 use crate::ids::Uuid;
 
 /// A partition as brokers name it to one another: no name that a new topic may bear again (KIP-516).

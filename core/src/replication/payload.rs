@@ -4,36 +4,10 @@ use bytes::Bytes;
 
 use crate::{
     batch::{BatchIter, BatchView},
+    event::PayloadFault,
     ids::{Epoch, Offset},
     log::AppendBatch,
 };
-
-/// Why a follower does not take what its leader sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PayloadFault {
-    /// The bytes are no whole batch, or its checksum does not fit.
-    #[error("the bytes at offset {at} are no valid batch")]
-    Invalid {
-        /// Where the batch should have been.
-        at: Offset,
-    },
-    /// A batch does not continue the log.
-    #[error("a batch at offset {found} does not continue the log at {expected}")]
-    Unordered {
-        /// The log end.
-        expected: Offset,
-        /// The batch's base offset.
-        found: Offset,
-    },
-    /// A batch is of an epoch that cannot stand here.
-    #[error("a batch of epoch {found} cannot stand at offset {at}")]
-    Epoch {
-        /// The batch's base offset.
-        at: Offset,
-        /// Its epoch.
-        found: Epoch,
-    },
-}
 
 /// What the batches of an answer have to continue.
 #[derive(Clone, Copy, Debug)]

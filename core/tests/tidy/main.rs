@@ -3,6 +3,7 @@
 //! Lints with types in them (clocks, threads, hash order, `unwrap`) are clippy's, in `core/clippy.toml`. Here is what can be
 //! read off the text: lengths, words, layers. Each failure says what to do instead.
 
+mod cycles;
 mod rules;
 mod sources;
 mod words;

@@ -11,15 +11,7 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::{broker::Output, ids::ConnectionId, storage::Frame};
-
-/// A request being executed: where its answer goes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RequestToken {
-    /// The connection.
-    pub connection: ConnectionId,
-    seq: u64,
-}
+use crate::{boundary::Output, ids::ConnectionId, request::RequestToken, storage::Frame};
 
 /// How much request memory may be held.
 #[derive(Clone, Copy, Debug)]

@@ -9,9 +9,9 @@ use crate::{
     protocol::ErrorCode,
     replication::{
         Effects, EpochEnd, FetchPosition, FetchedPartition, LeaderOffset, OffsetQuestion,
-        Readiness,
+        PayloadFault, Readiness,
         following::{Cut, Following, Stage},
-        payload::{self, Expected, PayloadFault},
+        payload::{self, Expected},
     },
     time::Instant,
 };

@@ -4,44 +4,53 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::Broker;
+use super::{Env, LogManager, metadata_log};
 use crate::{
-    ids::{Offset, TopicName, TopicPartition},
+    ids::{Offset, TopicPartition},
     log::checkpoint,
     logdir::CheckpointKind,
-    replication::{Partition, PartitionState, SlotId},
+    replica_manager::{PartitionChange, ReplicaEvent},
+    replication::{Partition, PartitionState, Partitions, SlotId},
     storage::{Completion, FaultKind, StorageFault},
 };
 
-impl Broker {
+impl LogManager {
     /// Takes a completion of a checkpoint's replacement.
-    pub(super) fn on_checkpoint_completion(&mut self, completion: Completion) {
-        match self
-            .checkpoints
-            .on_completion(&mut self.storage, completion)
-        {
+    pub(super) fn on_checkpoint_completion(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        completion: Completion,
+    ) {
+        match self.checkpoints.on_completion(env.io.storage, completion) {
             Ok(None) => {}
             Ok(Some(CheckpointKind::LogStart)) => {
                 self.stale_names.written(CheckpointKind::LogStart);
-                self.on_log_starts_durable();
+                self.on_log_starts_durable(env, partitions);
             }
             Ok(Some(CheckpointKind::RecoveryPoint)) => {
                 self.stale_names.written(CheckpointKind::RecoveryPoint);
                 self.cuts.written();
-                self.on_stop_file_written(CheckpointKind::RecoveryPoint);
+                self.phase
+                    .on_checkpoint_ended(CheckpointKind::RecoveryPoint, true);
             }
             Ok(Some(CheckpointKind::HighWatermark)) => {
                 self.stale_names.written(CheckpointKind::HighWatermark);
-                self.on_watermarks_durable();
-                self.on_stop_file_written(CheckpointKind::HighWatermark);
+                self.on_watermarks_durable(env, partitions);
+                self.phase
+                    .on_checkpoint_ended(CheckpointKind::HighWatermark, true);
             }
-            Ok(Some(CheckpointKind::MetaProperties)) => self.on_identified(),
-            Ok(Some(kind)) => self.on_stop_file_written(kind),
-            Err((kind, fault)) => self.on_checkpoint_failed(kind, fault),
+            Ok(Some(CheckpointKind::MetaProperties)) => {
+                self.events.push_back(ReplicaEvent::IdentityWritten)
+            }
+            Ok(Some(CheckpointKind::CleanShutdown)) => {
+                self.events.push_back(ReplicaEvent::MarkedClean)
+            }
+            Err((kind, fault)) => self.on_checkpoint_failed(env, kind, fault),
         }
     }
 
-    fn on_checkpoint_failed(&mut self, kind: CheckpointKind, fault: StorageFault) {
+    fn on_checkpoint_failed(&mut self, env: &Env<'_>, kind: CheckpointKind, fault: StorageFault) {
         let path = self.root.join(kind.file_name());
         // A full disk costs nothing but a later recovery; anything else is the device.
         let is_harmless = fault.kind == FaultKind::NoSpace
@@ -50,100 +59,99 @@ impl Broker {
                 CheckpointKind::MetaProperties | CheckpointKind::CleanShutdown
             );
         if !is_harmless {
-            return self.give_up_log_dir(path, fault);
+            return self.fail_at(path, fault);
         }
-        self.stale_names.failed(kind, self.now.instant);
+        self.stale_names.failed(kind, env.io.now.instant);
         if kind == CheckpointKind::RecoveryPoint {
-            self.cuts.failed(self.now.instant);
+            self.cuts.failed(env.io.now.instant);
         }
         if kind == CheckpointKind::HighWatermark {
-            self.new_watermarks.failed(self.now.instant);
+            self.new_watermarks.failed(env.io.now.instant);
         }
         if kind == CheckpointKind::LogStart {
-            self.new_starts.failed(self.now.instant);
+            self.new_starts.failed(env.io.now.instant);
             for slot in self.log_starts.finish().into_keys() {
-                self.with_frontend(|frontend, services| {
-                    frontend.on_start_moved(services, slot, None);
-                });
+                self.events.push_back(ReplicaEvent::Partition(
+                    slot,
+                    PartitionChange::LogStartFailed,
+                ));
             }
         }
-        self.on_stop_file_failed(kind);
+        self.phase.on_checkpoint_ended(kind, false);
     }
 
-    /// Clears the traces of deleted partitions, and takes up new ones of their names.
-    pub(super) fn free_stale_names(&mut self) {
+    /// Rewrites the checkpoints that still list deleted partitions.
+    pub(in crate::replica_manager) fn checkpoint_stale_names(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+    ) {
         let kind = CheckpointKind::RecoveryPoint;
         if self.stale_names.wants(kind) && !self.checkpoints.is_writing(kind) {
-            self.checkpoint_recovery_points();
+            self.checkpoint_recovery_points(env, partitions);
         }
         if self.stale_names.wants(CheckpointKind::HighWatermark) {
-            self.write_high_watermarks();
-        }
-        while let Some((topic_id, partition_id)) = self.stale_names.pop_free() {
-            self.add_partition(topic_id, partition_id, true, true);
+            self.write_high_watermarks(env, partitions);
         }
     }
 
     /// Starts to make wanted log starts durable.
-    pub(super) fn write_log_starts(&mut self) {
+    pub(super) fn write_log_starts(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         let kind = CheckpointKind::LogStart;
         let is_due = self.log_starts.is_due()
             || self.stale_names.wants(kind)
-            || self.new_starts.is_due(self.now.instant);
-        if !is_due || self.checkpoints.is_writing(kind) || !self.bear_names() {
+            || self.new_starts.is_due(env.io.now.instant);
+        if !is_due || self.checkpoints.is_writing(kind) || !self.bear_names(partitions) {
             return;
         }
         self.stale_names.writing(kind);
         self.log_starts.begin();
         self.new_starts.begin();
-        let content = self.log_start_checkpoint();
+        let content = self.log_start_checkpoint(partitions);
         self.checkpoints
-            .write(&mut self.storage, CheckpointKind::LogStart, content);
+            .write(env.io.storage, CheckpointKind::LogStart, content);
     }
 
     /// Returns whether the folders of all logs whose start is to move durably name their topics; sees to those that do not. A start
     /// that only the checkpoint knows would else be lost with the name.
-    fn bear_names(&mut self) -> bool {
+    fn bear_names(&self, partitions: &mut Partitions) -> bool {
         let moving = self.log_starts.wanted().chain(self.new_starts.wanted());
         let is_unnamed = |slot: &SlotId| {
-            let partition = self.partitions.get(*slot);
+            let partition = partitions.get(*slot);
             partition.is_some_and(|partition| {
                 partition.state() == PartitionState::Open && !partition.log().is_named()
             })
         };
         let unnamed: Vec<SlotId> = moving.filter(is_unnamed).collect();
         for slot in &unnamed {
-            self.partitions.mark_dirty(*slot);
+            partitions.mark_dirty(*slot);
         }
         unnamed.is_empty()
     }
 
-    fn on_log_starts_durable(&mut self) {
+    fn on_log_starts_durable(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         for (slot, start) in self.log_starts.finish() {
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, log, effects| {
+            partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.delete_before(log, start, effects);
             });
-            self.with_frontend(|frontend, services| {
-                frontend.on_start_moved(services, slot, Some(start));
-            });
+            self.events
+                .push_back(ReplicaEvent::Partition(slot, PartitionChange::LogStart));
         }
         for slot in self.new_starts.finish() {
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, log, effects| {
+            partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.start_is_durable(log, effects);
             });
         }
-        self.on_stop_file_written(CheckpointKind::LogStart);
+        self.phase
+            .on_checkpoint_ended(CheckpointKind::LogStart, true);
     }
 
     /// Lets every open log say what retention no longer covers, and opens those that were not looked at yet.
-    pub(super) fn apply_retention(&mut self) {
-        let now = self.now.wall;
-        let slots: Vec<SlotId> = self.partitions.iter().map(|(slot, _)| slot).collect();
+    pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        let now = env.io.now.wall;
+        let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let (partitions, mut context) = self.context();
-            let closed = partitions.with(&mut context, slot, |partition, log, effects| {
+            let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.apply_retention(log, now, effects);
                 partition.state() == PartitionState::Closed
             });
@@ -153,32 +161,35 @@ impl Broker {
         }
     }
 
-    pub(super) fn checkpoint_recovery_points(&mut self) {
-        let slots: Vec<SlotId> = self.partitions.iter().map(|(slot, _)| slot).collect();
+    pub(super) fn checkpoint_recovery_points(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+    ) {
+        let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, log, effects| {
+            partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.write_indexes(log, effects);
             });
         }
         if !self.checkpoints.is_writing(CheckpointKind::RecoveryPoint) {
-            self.write_recovery_points();
+            self.write_recovery_points(env, partitions);
         }
     }
 
     /// Starts to replace the recovery-point checkpoint; no replacement may be under way.
-    pub(super) fn write_recovery_points(&mut self) {
+    pub(super) fn write_recovery_points(&mut self, env: &mut Env<'_>, partitions: &Partitions) {
         self.stale_names.writing(CheckpointKind::RecoveryPoint);
         self.cuts.writing();
-        let content = self.recovery_point_checkpoint();
+        let content = Self::recovery_point_checkpoint(env, partitions);
         self.checkpoints
-            .write(&mut self.storage, CheckpointKind::RecoveryPoint, content);
+            .write(env.io.storage, CheckpointKind::RecoveryPoint, content);
     }
 
     /// Writes down how far logs were synced: right behind the group commit that did it, with nobody waiting.
-    pub(super) fn write_synced_marks(&mut self) {
-        for slot in self.partitions.take_synced() {
-            let partition = self.partitions.get(slot);
+    pub(super) fn write_synced_marks(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        for slot in partitions.take_synced() {
+            let partition = partitions.get(slot);
             if let Some(partition) =
                 partition.filter(|partition| partition.state() == PartitionState::Open)
             {
@@ -187,43 +198,46 @@ impl Broker {
                     .advance(partition.topic_id(), partition.name().partition, synced);
             }
         }
-        self.synced_marks.write(&mut self.storage);
+        self.synced_marks.write(env.io.storage);
     }
 
-    pub(super) fn on_synced_marks_completion(&mut self, completion: Completion) {
+    pub(super) fn on_synced_marks_completion(&mut self, env: &Env<'_>, completion: Completion) {
         let answer = self
             .synced_marks
-            .on_completion(self.now.instant, completion);
+            .on_completion(env.io.now.instant, completion);
         if let Err(fault) = answer {
             let path = self.synced_marks.path().clone();
-            self.give_up_log_dir(path, fault);
+            self.fail_at(path, fault);
         }
     }
 
-    pub(super) fn checkpoint_high_watermarks(&mut self) {
+    pub(super) fn checkpoint_high_watermarks(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &Partitions,
+    ) {
         if self.watermarks_moved {
-            self.write_high_watermarks();
+            self.write_high_watermarks(env, partitions);
         }
     }
 
     /// Replaces the high-watermark checkpoint at once where a log waits for that.
-    pub(super) fn write_lowered_watermarks(&mut self) {
-        if self.new_watermarks.is_due(self.now.instant) {
-            self.write_high_watermarks();
+    pub(super) fn write_lowered_watermarks(&mut self, env: &mut Env<'_>, partitions: &Partitions) {
+        if self.new_watermarks.is_due(env.io.now.instant) {
+            self.write_high_watermarks(env, partitions);
         }
     }
 
-    fn on_watermarks_durable(&mut self) {
+    fn on_watermarks_durable(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         for slot in self.new_watermarks.finish() {
-            let (partitions, mut context) = self.context();
-            partitions.with(&mut context, slot, |partition, log, effects| {
+            partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.high_watermark_is_durable(log, effects);
             });
         }
     }
 
     /// Starts to replace the high-watermark checkpoint, unless a replacement is under way.
-    fn write_high_watermarks(&mut self) {
+    fn write_high_watermarks(&mut self, env: &mut Env<'_>, partitions: &Partitions) {
         let kind = CheckpointKind::HighWatermark;
         if self.checkpoints.is_writing(kind) {
             return;
@@ -231,29 +245,26 @@ impl Broker {
         self.watermarks_moved = false;
         self.stale_names.writing(kind);
         self.new_watermarks.begin();
-        let content = self.high_watermark_checkpoint();
-        self.checkpoints.write(&mut self.storage, kind, content);
+        let content = Self::high_watermark_checkpoint(partitions);
+        self.checkpoints.write(env.io.storage, kind, content);
     }
 
-    pub(super) fn recovery_point_checkpoint(&self) -> Bytes {
-        let mut entries = self.offsets(|_, partition| partition.recovery_point());
-        let metadata = self
-            .cluster
-            .as_ref()
-            .map_or(0, |cluster| cluster.recovery_point());
+    pub(super) fn recovery_point_checkpoint(env: &Env<'_>, partitions: &Partitions) -> Bytes {
+        let mut entries = Self::offsets(partitions, |_, partition| partition.recovery_point());
+        let metadata = env.cluster.map_or(0, |cluster| cluster.recovery_point());
         if metadata > 0 {
             entries.insert(metadata_log(), metadata);
         }
         Bytes::from(checkpoint::encode_offsets(&entries))
     }
 
-    pub(super) fn high_watermark_checkpoint(&self) -> Bytes {
-        let entries = self.offsets(|_, partition| partition.high_watermark_mark());
+    pub(super) fn high_watermark_checkpoint(partitions: &Partitions) -> Bytes {
+        let entries = Self::offsets(partitions, |_, partition| partition.high_watermark_mark());
         Bytes::from(checkpoint::encode_offsets(&entries))
     }
 
-    pub(super) fn log_start_checkpoint(&self) -> Bytes {
-        let entries = self.offsets(|slot, partition| {
+    pub(super) fn log_start_checkpoint(&self, partitions: &Partitions) -> Bytes {
+        let entries = Self::offsets(partitions, |slot, partition| {
             let start = partition.log_start_mark();
             self.log_starts
                 .moved(slot)
@@ -264,22 +275,14 @@ impl Broker {
 
     /// Gathers an offset of every partition; 0 says nothing and is left out.
     fn offsets(
-        &self,
+        partitions: &Partitions,
         offset: impl Fn(SlotId, &Partition) -> Offset,
     ) -> BTreeMap<TopicPartition, Offset> {
-        self.partitions
+        partitions
             .iter()
             .filter(|(_, partition)| partition.state() != PartitionState::Deleted)
             .map(|(slot, partition)| (partition.name().clone(), offset(slot, partition)))
             .filter(|(_, offset)| *offset > 0)
             .collect()
-    }
-}
-
-/// Returns the name under which the metadata log stands in checkpoints.
-pub(super) fn metadata_log() -> TopicPartition {
-    TopicPartition {
-        topic: TopicName::new(super::joining::METADATA_TOPIC),
-        partition: 0,
     }
 }

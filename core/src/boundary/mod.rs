@@ -1,9 +1,12 @@
 //! What goes into a broker and what comes out.
 
+mod config;
+
 use std::net::SocketAddr;
 
 use bytes::Bytes;
 
+pub use self::config::{BrokerConfig, Identity, Listener, Voter};
 use crate::{
     event::Event,
     ids::ConnectionId,
@@ -19,7 +22,7 @@ pub enum Input {
         connection: ConnectionId,
         /// Where it comes from.
         peer: SocketAddr,
-        /// Which listener accepted it, by position in [`BrokerConfig::listeners`](super::BrokerConfig::listeners).
+        /// Which listener accepted it, by position in [`BrokerConfig::listeners`].
         listener: u16,
     },
     /// A connection asked for with [`Output::Dial`] is there: frames may be sent.

@@ -7,12 +7,12 @@
 
 use std::collections::BTreeMap;
 
-use super::Broker;
+use super::{Env, LogManager, random_id};
 use crate::{
     event::Event,
     ids::{TopicName, TopicPartition, Uuid},
     log::folder_name,
-    replication::{ForeignFolder, SlotId},
+    replication::{ForeignFolder, Partitions},
     storage::{
         Completion, EntryKind, FULL_DISK_PAUSE_MS, FaultKind, FileOp, FilePath, OpId, Owner,
         StorageFault, StorageQueue,
@@ -113,12 +113,16 @@ impl Leftovers {
     }
 }
 
-impl Broker {
+impl LogManager {
     /// Removes folders of deleted partitions, puts aside those that no committed partition owns, and clears what checkpoints say of
     /// partitions that are gone: a later one of the same name must not inherit it.
-    pub(super) fn clear_leftovers(&mut self) {
-        for name in std::mem::take(&mut self.marks).into_keys() {
-            if !self.is_owned(&name) {
+    pub(in crate::replica_manager) fn clear_leftovers(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &Partitions,
+    ) {
+        for name in std::mem::take(&mut self.checkpointed).into_keys() {
+            if !self.is_owned(partitions, &name) {
                 self.stale_names.add(name.clone());
                 self.stale_names.unlinked(&name);
             }
@@ -129,7 +133,8 @@ impl Broker {
             }
             if entry.name.ends_with("-delete") {
                 let dir = self.root.join(&entry.name);
-                self.storage
+                env.io
+                    .storage
                     .submit(Owner::NOBODY, FileOp::RemoveDir { dir });
                 continue;
             }
@@ -143,23 +148,26 @@ impl Broker {
                 topic: TopicName::new(topic),
                 partition,
             };
-            if !self.is_owned(&name) {
+            if !self.is_owned(partitions, &name) {
                 self.stale_names.add(name.clone());
-                self.put_aside(name, None, false);
+                self.put_aside(env, name, None, false);
             }
         }
     }
 
-    fn is_owned(&self, name: &TopicPartition) -> bool {
+    fn is_owned(&self, partitions: &Partitions, name: &TopicPartition) -> bool {
         let topic = name.topic.as_str();
-        topic == super::joining::METADATA_TOPIC
-            || self.partitions.slot(topic, name.partition).is_some()
+        topic == super::METADATA_TOPIC
+            || partitions.slot(topic, name.partition).is_some()
             || self.stale_names.is_wanted(name)
     }
 
     /// A log was to be opened in a folder that is another topic's: the partition begins anew once the name is free.
-    pub(super) fn on_foreign(&mut self, slot: SlotId, folder: ForeignFolder) {
-        self.forget(slot);
+    pub(in crate::replica_manager) fn on_foreign(
+        &mut self,
+        env: &mut Env<'_>,
+        folder: ForeignFolder,
+    ) {
         let ForeignFolder {
             name,
             wanted_by,
@@ -169,16 +177,22 @@ impl Broker {
         self.stale_names.add(name.clone());
         let successor = (wanted_by.topic_id, wanted_by.partition);
         self.stale_names.hold(&name, successor);
-        self.put_aside(name, owner, is_empty && owner.is_none());
+        self.put_aside(env, name, owner, is_empty && owner.is_none());
     }
 
-    fn put_aside(&mut self, name: TopicPartition, owner: Option<Uuid>, is_empty: bool) {
+    fn put_aside(
+        &mut self,
+        env: &mut Env<'_>,
+        name: TopicPartition,
+        owner: Option<Uuid>,
+        is_empty: bool,
+    ) {
         let suffix = if is_empty { "delete" } else { "stray" };
         let from = self.root.join(&name.to_string());
-        let id = self.random_id();
+        let id = random_id(env.rng);
         let to = self.root.join(&folder_name(&name, id, suffix));
         if !is_empty {
-            self.tell(Event::FolderPutAside {
+            env.emit(Event::FolderPutAside {
                 partition: name.clone(),
                 folder: to.clone(),
                 topic_id: owner,
@@ -190,22 +204,21 @@ impl Broker {
             to,
             is_empty,
         };
-        self.leftovers
-            .begin(&mut self.storage, super::LOG_DIR, folder);
+        self.leftovers.begin(env.io.storage, super::LOG_DIR, folder);
     }
 
-    pub(super) fn on_leftover_completion(&mut self, completion: Completion) {
-        let now = self.now.instant;
+    pub(super) fn on_leftover_completion(&mut self, env: &mut Env<'_>, completion: Completion) {
+        let now = env.io.now.instant;
         match self
             .leftovers
-            .on_completion(&mut self.storage, now, completion)
+            .on_completion(env.io.storage, now, completion)
         {
             Ok(freed) => {
                 for name in freed {
                     self.stale_names.unlinked(&name);
                 }
             }
-            Err(fault) => self.give_up_log_dir(self.root.clone(), fault),
+            Err(fault) => self.fail(fault),
         }
     }
 }

@@ -1,0 +1,82 @@
+//! Events of the replica manager, and the tags that route results to their callers.
+
+use crate::{
+    log::{FetchSlice, FoundOffset, ReadError, ReadId},
+    replication::{AckToken, Acknowledged, AppendFailure, SlotId},
+    storage::{FilePath, StorageFault},
+};
+
+/// Something that the broker routes or reacts to.
+#[derive(Debug)]
+pub(crate) enum ReplicaEvent {
+    /// An append, read or lookup has finished. Only its caller is notified.
+    Completed(Origin, Completed),
+    /// A partition changed. Every caller is notified.
+    Partition(SlotId, PartitionChange),
+    /// A log has written everything that a clean shutdown needs.
+    LogClosed(SlotId),
+    /// `meta.properties` is durable.
+    IdentityWritten,
+    /// The log directory failed: which bytes are durable is unknown.
+    LogDirFailed(FilePath, StorageFault),
+    /// The last file of the shutdown is durable.
+    MarkedClean,
+}
+
+/// The result of an asynchronous operation, under the caller's own id.
+#[derive(Debug)]
+pub(crate) enum Completed {
+    Append(AckToken, Result<Acknowledged, AppendFailure>),
+    Read(ReadId, Result<FetchSlice, ReadError>),
+    Lookup(ReadId, Result<Option<FoundOffset>, ReadError>),
+}
+
+/// How a partition changed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum PartitionChange {
+    /// The log is open, or never will be.
+    Opened,
+    /// The log has more records for followers.
+    Grown,
+    /// The high watermark advanced.
+    HighWatermark,
+    /// The replica's role changed, or its log is gone.
+    Role,
+    /// A new log start offset is durable.
+    LogStart,
+    /// A new log start offset could not be checkpointed.
+    LogStartFailed,
+}
+
+/// The caller of an append or read.
+///
+/// Partitions carry an opaque id per operation. The origin is stored in that id, so routing a result needs no table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// The frontend. Its tag is zero, so it uses its ids as they are.
+    Client = 0,
+    GroupCoordinator = 1,
+}
+
+impl Origin {
+    const SHIFT: u32 = 56;
+    const MASK: u64 = 0xf << Self::SHIFT;
+
+    pub(super) fn tag(self, id: u64) -> u64 {
+        assert_eq!(
+            id & Self::MASK,
+            0,
+            "ids are counters and stay below the tag"
+        );
+        id | (self as u64) << Self::SHIFT
+    }
+
+    pub(super) fn untag(id: u64) -> (Self, u64) {
+        let origin = match (id & Self::MASK) >> Self::SHIFT {
+            0 => Self::Client,
+            1 => Self::GroupCoordinator,
+            tag => unreachable!("no caller has tag {tag}"),
+        };
+        (origin, id & !Self::MASK)
+    }
+}

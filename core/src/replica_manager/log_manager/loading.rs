@@ -1,0 +1,143 @@
+//! Startup: the directory's identity, and the checkpointed state that each log opens with.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{Env, Housekeeping, LogManager, metadata_log};
+use crate::{
+    ids::{Offset, TopicPartition, Uuid},
+    log::{OpenHint, checkpoint},
+    logdir::{CheckpointKind, Found, files::MetaProperties},
+    replica_manager::Provenance,
+    replication::Partitions,
+    storage::StorageQueue,
+};
+
+/// A log's entries in the checkpoint files.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Checkpointed {
+    recovery_point: Offset,
+    log_start: Offset,
+    high_watermark: Offset,
+}
+
+impl LogManager {
+    /// Parses the files read at startup. The error is a message for the operator.
+    pub(crate) fn load(&mut self, mut found: Found) -> Result<(), String> {
+        let parse = |bytes: Option<Bytes>| match bytes {
+            Some(bytes) => checkpoint::parse_offsets(&bytes),
+            None => Ok(BTreeMap::new()),
+        };
+        let recovery_points = parse(found.recovery_points.take());
+        let log_starts = parse(found.log_starts.take());
+        let (Ok(recovery_points), Ok(log_starts)) = (recovery_points, log_starts) else {
+            // Without them, corruption cannot be told from a torn tail.
+            return Err(
+                "a checkpoint file of the log directory is damaged: restore recovery-point-offset-checkpoint and \
+                 log-start-offset-checkpoint, or remove them to recover every log from its first byte"
+                    .to_owned(),
+            );
+        };
+        for (name, offset) in recovery_points {
+            self.checkpointed.entry(name).or_default().recovery_point = offset;
+        }
+        for (name, offset) in log_starts {
+            self.checkpointed.entry(name).or_default().log_start = offset;
+        }
+        // Safe to lose: a leader recomputes its high watermark from its followers' fetches.
+        for (name, offset) in parse(found.high_watermarks.take()).unwrap_or_default() {
+            self.checkpointed.entry(name).or_default().high_watermark = offset;
+        }
+        if let Some(synced_marks) = found.synced_marks.take() {
+            self.synced_marks.load(&synced_marks);
+        }
+        self.found = found;
+        Ok(())
+    }
+
+    /// Returns `meta.properties` during startup; `None` in a new directory.
+    pub(crate) const fn identity(&self) -> Option<&MetaProperties> {
+        self.found.meta.as_ref()
+    }
+
+    /// Sets the identity of a new directory, without writing it.
+    pub(crate) fn set_identity(&mut self, meta: MetaProperties) {
+        self.found.meta = Some(meta);
+    }
+
+    /// Writes `meta.properties` for the first time.
+    pub(crate) fn write_identity(&mut self, storage: &mut StorageQueue) {
+        if let Some(meta) = &self.found.meta {
+            self.checkpoints.write_identity(storage, meta.encode());
+        }
+    }
+
+    /// Binds the directory to a cluster.
+    pub(crate) fn write_cluster_id(&mut self, storage: &mut StorageQueue, cluster_id: String) {
+        if let Some(meta) = &mut self.found.meta {
+            meta.cluster_id = Some(cluster_id);
+            self.checkpoints
+                .write(storage, CheckpointKind::MetaProperties, meta.encode());
+        }
+    }
+
+    /// Returns the broker epoch in the clean-shutdown marker found at startup.
+    pub(crate) const fn clean_epoch(&self) -> Option<i64> {
+        self.found.clean
+    }
+
+    pub(crate) fn metadata_recovery_point(&self) -> Offset {
+        let entry = self.checkpointed.get(&metadata_log());
+        entry.map_or(0, |entry| entry.recovery_point)
+    }
+
+    /// Returns how to open a log, and its checkpointed high watermark; `None` while an earlier topic blocks the name.
+    pub(in crate::replica_manager) fn claim(
+        &mut self,
+        name: &TopicPartition,
+        topic_id: Uuid,
+        provenance: Provenance,
+    ) -> Option<(OpenHint, Offset)> {
+        let synced = self.synced_marks.get(topic_id, name.partition);
+        let mut entry = self.checkpointed.get(name).copied().unwrap_or_default();
+        let mut fresh = provenance == Provenance::Created;
+        if !fresh && synced == 0 && !self.found.has(&name.to_string()) {
+            // Created while this broker was down. Checkpoint entries under this name belong to an earlier topic.
+            fresh = true;
+            if entry != Checkpointed::default() {
+                self.stale_names.add(name.clone());
+                self.stale_names.unlinked(name);
+            }
+        }
+        if fresh {
+            if self.stale_names.hold(name, (topic_id, name.partition)) {
+                return None;
+            }
+            entry = Checkpointed::default();
+        }
+        let hint = OpenHint {
+            log_start: entry.log_start,
+            recovery_point: entry.recovery_point,
+            synced,
+            clean: provenance == Provenance::CleanStart && !fresh,
+            fresh: Some(topic_id),
+            shared_name: !fresh,
+        };
+        Some((hint, entry.high_watermark))
+    }
+
+    /// Clears everything that no partition has claimed, and starts the periodic tasks.
+    pub(in crate::replica_manager) fn finish_loading(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &Partitions,
+    ) {
+        let cluster = env.cluster();
+        self.housekeeping = Some(Housekeeping::new(env.io.now.instant, &cluster.settings));
+        self.synced_marks
+            .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());
+        self.clear_leftovers(env, partitions);
+        self.found = Found::default();
+    }
+}

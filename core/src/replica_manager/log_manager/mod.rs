@@ -1,0 +1,268 @@
+//! The log directory: checkpoints, flushed offsets, retention, stray directories and the clean-shutdown marker.
+//!
+//! A log owns the files in its own directory. The files that all logs share are written here, in an order that is safe
+//! across a crash at any point.
+
+mod checkpointing;
+mod cuts;
+mod housekeeping;
+mod leftovers;
+mod loading;
+mod opener;
+mod shutdown;
+mod stale_names;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use rand_chacha::{ChaCha12Rng, rand_core::Rng};
+
+use self::{
+    cuts::{AwaitedCheckpoint, PendingCuts},
+    housekeeping::{Chore, Housekeeping},
+    leftovers::Leftovers,
+    loading::Checkpointed,
+    opener::Opener,
+    shutdown::Phase,
+    stale_names::StaleNames,
+};
+use super::{Env, ReplicaEvent};
+use crate::{
+    ids::{Offset, TopicName, TopicPartition, Uuid},
+    logdir::{CheckpointKind, Checkpoints, Found, LogStarts, SyncedMarks},
+    replication::{Partitions, SlotId, TopicIdPartition},
+    storage::{Completion, FilePath, Owner, StorageFault},
+    time::Instant,
+};
+
+/// The owner of storage operations on the log directory's own files.
+pub(crate) const LOG_DIR: Owner = Owner(2);
+
+/// The topic whose only partition is the metadata log.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+
+/// One log directory.
+#[derive(Debug)]
+pub(crate) struct LogManager {
+    root: FilePath,
+    phase: Phase,
+    /// The directory as it was at startup; empty once all partitions are added.
+    found: Found,
+    checkpointed: BTreeMap<TopicPartition, Checkpointed>,
+    checkpoints: Checkpoints,
+    synced_marks: SyncedMarks,
+    log_starts: LogStarts<SlotId>,
+    housekeeping: Option<Housekeeping>,
+    opener: Opener,
+    cuts: PendingCuts,
+    new_starts: AwaitedCheckpoint,
+    new_watermarks: AwaitedCheckpoint,
+    watermarks_moved: bool,
+    stale_names: StaleNames,
+    leftovers: Leftovers,
+    events: VecDeque<ReplicaEvent>,
+}
+
+impl LogManager {
+    pub(super) fn new(root: FilePath) -> Self {
+        Self {
+            phase: Phase::Running,
+            found: Found::default(),
+            checkpointed: BTreeMap::new(),
+            checkpoints: Checkpoints::new(LOG_DIR, root.clone()),
+            synced_marks: SyncedMarks::new(LOG_DIR, &root),
+            log_starts: LogStarts::default(),
+            housekeeping: None,
+            opener: Opener::default(),
+            cuts: PendingCuts::default(),
+            new_starts: AwaitedCheckpoint::default(),
+            new_watermarks: AwaitedCheckpoint::default(),
+            watermarks_moved: false,
+            stale_names: StaleNames::default(),
+            leftovers: Leftovers::default(),
+            events: VecDeque::new(),
+            root,
+        }
+    }
+
+    /// Takes the oldest event caused by a storage completion.
+    pub(crate) fn poll_event(&mut self) -> Option<ReplicaEvent> {
+        self.events.pop_front()
+    }
+
+    pub(super) const fn root(&self) -> &FilePath {
+        &self.root
+    }
+
+    pub(super) const fn log_starts(&mut self) -> &mut LogStarts<SlotId> {
+        &mut self.log_starts
+    }
+
+    pub(super) fn on_completion(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        completion: Completion,
+    ) {
+        if self.synced_marks.awaits(completion.id) {
+            self.on_synced_marks_completion(env, completion);
+        } else if self.leftovers.awaits(completion.id) {
+            self.on_leftover_completion(env, completion);
+        } else {
+            self.on_checkpoint_completion(env, partitions, completion);
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        let now = env.io.now.instant;
+        self.synced_marks.on_timeout(env.io.storage, now);
+        self.leftovers.on_timeout(env.io.storage, LOG_DIR, now);
+        self.stale_names.on_timeout(now);
+        while let Some(chore) = self
+            .housekeeping
+            .as_mut()
+            .and_then(|chores| chores.pop(now))
+        {
+            match chore {
+                Chore::Retention => self.apply_retention(env, partitions),
+                Chore::RecoveryPoints => self.checkpoint_recovery_points(env, partitions),
+                Chore::HighWatermarks => self.checkpoint_high_watermarks(env, partitions),
+            }
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        // A checkpoint is retried only after the write in progress has ended.
+        let retry = |at: Option<Instant>, kind| at.filter(|_| !self.checkpoints.is_writing(kind));
+        let deadlines = [
+            self.housekeeping.as_ref().map(Housekeeping::deadline),
+            self.synced_marks.deadline(),
+            self.cuts.deadline().filter(|_| self.phase.may_truncate()),
+            retry(self.new_starts.deadline(), CheckpointKind::LogStart),
+            retry(
+                self.new_watermarks.deadline(),
+                CheckpointKind::HighWatermark,
+            ),
+            self.stale_names.deadline(),
+            self.leftovers.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    pub(super) fn end_turn(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        self.write_log_starts(env, partitions);
+        if self.phase.may_truncate()
+            && self.cuts.wants_checkpoint(env.io.now.instant)
+            && !self.checkpoints.is_writing(CheckpointKind::RecoveryPoint)
+        {
+            self.write_recovery_points(env, partitions);
+        }
+        self.write_lowered_watermarks(env, partitions);
+        while matches!(self.phase, Phase::Running)
+            && let Some(slot) = self.opener.next()
+        {
+            if partitions.open(&mut env.io, slot) {
+                self.opener.started(slot);
+            }
+        }
+        self.write_synced_marks(env, partitions);
+    }
+
+    /// Opens a log in the background.
+    pub(super) fn open_later(&mut self, slot: SlotId) {
+        self.opener.push(slot);
+    }
+
+    pub(super) fn on_opened(&mut self, slot: SlotId) {
+        self.opener.finished(slot);
+    }
+
+    pub(super) const fn on_high_watermark_moved(&mut self) {
+        self.watermarks_moved = true;
+    }
+
+    /// Notifies the partition once the checkpoint holds its log start offset.
+    pub(super) fn await_log_start(&mut self, slot: SlotId) {
+        self.new_starts.want(slot);
+    }
+
+    /// Notifies the partition once the checkpoint holds its lowered high watermark.
+    pub(super) fn await_high_watermark(&mut self, slot: SlotId) {
+        self.new_watermarks.want(slot);
+    }
+
+    /// Starts to lower a log's recovery point and flushed offset to the truncation offset.
+    pub(super) fn prepare_truncation(&mut self, slot: SlotId, log: TopicIdPartition, to: Offset) {
+        self.cuts.want(slot, (log.topic_id, log.partition));
+        self.synced_marks.lower(log.topic_id, log.partition, to);
+    }
+
+    /// Truncates logs whose checkpoints are at or below the truncation offset.
+    pub(super) fn truncate_logs(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> bool {
+        for log in self.synced_marks.take_lowered() {
+            self.cuts.mark_lowered(log);
+        }
+        let mut busy = false;
+        while self.phase.may_truncate()
+            && let Some(slot) = self.cuts.pop_due()
+        {
+            busy = true;
+            partitions.with(&mut env.io, slot, |partition, log, effects| {
+                partition.cut(log, effects);
+            });
+        }
+        busy
+    }
+
+    /// Blocks the names of a deleted topic's partitions until no file refers to them.
+    pub(super) fn on_topic_deleted(&mut self, topic_id: Uuid, names: Vec<TopicPartition>) {
+        for name in names {
+            self.stale_names.add(name);
+        }
+        self.synced_marks.forget(topic_id);
+    }
+
+    pub(super) fn on_unlinked(&mut self, name: &TopicPartition) {
+        self.stale_names.unlinked(name);
+    }
+
+    /// Takes a partition that waited for its name and can be added now.
+    pub(super) fn pop_unblocked(&mut self) -> Option<(Uuid, i32)> {
+        self.stale_names.pop_free()
+    }
+
+    pub(super) fn forget(&mut self, slot: SlotId) {
+        self.log_starts.forget(slot);
+        self.cuts.forget(slot);
+        self.new_starts.forget(slot);
+        self.new_watermarks.forget(slot);
+    }
+
+    pub(super) fn fail(&mut self, fault: StorageFault) {
+        self.fail_at(self.root.clone(), fault);
+    }
+
+    fn fail_at(&mut self, path: FilePath, fault: StorageFault) {
+        self.events
+            .push_back(ReplicaEvent::LogDirFailed(path, fault));
+    }
+}
+
+/// Returns the metadata log's name in checkpoints.
+fn metadata_log() -> TopicPartition {
+    TopicPartition {
+        topic: TopicName::new(METADATA_TOPIC),
+        partition: 0,
+    }
+}
+
+/// Draws an id. As in Kafka it never starts with a dash, which a command line would take for an option.
+pub(crate) fn random_id(rng: &mut ChaCha12Rng) -> Uuid {
+    loop {
+        let mut bytes = [0; 16];
+        rng.fill_bytes(&mut bytes);
+        let id = Uuid::from_random(bytes);
+        if !id.to_string().starts_with('-') {
+            return id;
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! The replicas on this broker: their logs, their roles and their replication.
+//!
+//! [`ReplicaManager`] reconciles the local partitions with the committed metadata, runs the follower fetchers, proposes ISR
+//! changes, and serves appends and reads. Its [`LogManager`] owns the files that all logs of the directory share.
+
+mod event;
+mod fetchers;
+mod log_manager;
+mod reconcile;
+
+use std::collections::VecDeque;
+
+use rand_chacha::ChaCha12Rng;
+
+pub(crate) use self::{
+    event::{Completed, Origin, PartitionChange, ReplicaEvent},
+    fetchers::LeaderCall,
+    log_manager::{LOG_DIR, LogManager, random_id},
+};
+use crate::{
+    batch::Batch,
+    boundary::Output,
+    cluster::Cluster,
+    event::Event,
+    ids::NodeId,
+    log::{ReadId, ReadOutcome, ReadRequest},
+    logdir::LogStarts,
+    replication::{
+        AckToken, Acks, AppendRefusal, Context, Fetchers, IsrProposals, Outcome, PartitionDuty,
+        PartitionState, Partitions, ReplicationConfig, SlotId, TopicIdPartition,
+    },
+    storage::{Completion, FilePath, Owner},
+    time::Instant,
+};
+
+/// The owner of group commits.
+const FLUSHER: Owner = Owner(3);
+
+/// What the replica manager borrows from the broker for one step.
+#[derive(Debug)]
+pub(crate) struct Env<'a> {
+    pub(crate) io: Context<'a>,
+    pub(crate) outputs: &'a mut VecDeque<Output>,
+    pub(crate) rng: &'a mut ChaCha12Rng,
+    /// `None` until the log directory has an identity.
+    pub(crate) cluster: Option<&'a Cluster>,
+}
+
+impl<'a> Env<'a> {
+    fn emit(&mut self, event: Event) {
+        self.outputs.push_back(Output::Event(event));
+    }
+
+    const fn cluster(&self) -> &'a Cluster {
+        self.cluster
+            .expect("replicas exist only after registration")
+    }
+}
+
+/// All replicas of one broker.
+#[derive(Debug)]
+pub(crate) struct ReplicaManager {
+    node_id: NodeId,
+    partitions: Partitions,
+    logs: LogManager,
+    fetchers: Fetchers,
+    isr_proposals: IsrProposals,
+}
+
+impl ReplicaManager {
+    pub(crate) fn new(node_id: NodeId, root: FilePath) -> Self {
+        Self {
+            node_id,
+            partitions: Partitions::new(FLUSHER),
+            logs: LogManager::new(root),
+            fetchers: Fetchers::new(ReplicationConfig::default()),
+            isr_proposals: IsrProposals::default(),
+        }
+    }
+
+    pub(crate) const fn partitions(&self) -> &Partitions {
+        &self.partitions
+    }
+
+    pub(crate) const fn logs(&mut self) -> &mut LogManager {
+        &mut self.logs
+    }
+
+    /// Lends the frontend the tables that its handlers use as [`Origin::Client`].
+    pub(crate) const fn for_clients(&mut self) -> (&mut Partitions, &mut LogStarts<SlotId>) {
+        (&mut self.partitions, self.logs.log_starts())
+    }
+
+    /// Appends a batch with acks=all. [`Completed::Append`] follows with the same token.
+    pub(crate) fn append(
+        &mut self,
+        io: &mut Context<'_>,
+        origin: Origin,
+        slot: SlotId,
+        batch: Batch,
+        mut token: AckToken,
+    ) -> Result<(), AppendRefusal> {
+        token.request = origin.tag(token.request);
+        self.partitions.append(io, slot, batch, Acks::All, token)
+    }
+
+    /// Reads from a log; `None` if it is gone. [`Completed::Read`] follows a pending read.
+    pub(crate) fn read(
+        &mut self,
+        io: &mut Context<'_>,
+        origin: Origin,
+        slot: SlotId,
+        mut request: ReadRequest,
+    ) -> Option<ReadOutcome> {
+        request.id = ReadId(origin.tag(request.id.0));
+        self.partitions.read(io, slot, request)
+    }
+
+    /// Handles a storage completion. Call [`LogManager::poll_event`] afterwards.
+    pub(crate) fn on_completion(&mut self, env: &mut Env<'_>, completion: Completion) {
+        match completion.id.owner {
+            LOG_DIR => self
+                .logs
+                .on_completion(env, &mut self.partitions, completion),
+            FLUSHER => {
+                let result = completion.result.map(|_| ());
+                if let Err(fault) = self
+                    .partitions
+                    .on_flushed(&mut env.io, completion.id, result)
+                {
+                    self.logs.fail(fault);
+                }
+            }
+            owner => {
+                if let Some(slot) = SlotId::of(owner) {
+                    self.partitions.on_completion(&mut env.io, slot, completion);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn on_timeout(&mut self, env: &mut Env<'_>) {
+        self.partitions.on_timeout(&mut env.io);
+    }
+
+    /// Runs retention and periodic checkpoints, and retries writes that found the disk full.
+    pub(crate) fn run_housekeeping(&mut self, env: &mut Env<'_>) {
+        self.logs.on_timeout(env, &mut self.partitions);
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.partitions.deadline(),
+            self.logs.deadline(),
+            self.fetchers.deadline(),
+            self.isr_proposals.deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// Handles the partitions' outcomes up to the next one that concerns the broker.
+    pub(crate) fn poll_event(&mut self, env: &mut Env<'_>) -> Option<ReplicaEvent> {
+        let changed = |slot, change| Some(ReplicaEvent::Partition(slot, change));
+        let completed = |origin, result| Some(ReplicaEvent::Completed(origin, result));
+        loop {
+            match self.partitions.poll_outcome()? {
+                Outcome::Acknowledged(token, result) => {
+                    let (origin, request) = Origin::untag(token.request);
+                    let token = AckToken { request, ..token };
+                    return completed(origin, Completed::Append(token, result));
+                }
+                Outcome::Read(id, result) => {
+                    let (origin, id) = Origin::untag(id.0);
+                    return completed(origin, Completed::Read(ReadId(id), result));
+                }
+                Outcome::Lookup(id, result) => {
+                    return completed(Origin::Client, Completed::Lookup(id, result));
+                }
+                Outcome::Opened(slot) => {
+                    self.logs.on_opened(slot);
+                    return changed(slot, PartitionChange::Opened);
+                }
+                Outcome::Moved(slot) => {
+                    self.logs.on_high_watermark_moved();
+                    return changed(slot, PartitionChange::HighWatermark);
+                }
+                Outcome::Changed(slot) => return changed(slot, PartitionChange::Role),
+                Outcome::Closed(slot) => return Some(ReplicaEvent::LogClosed(slot)),
+                Outcome::SyncFailed(path, fault) => {
+                    return Some(ReplicaEvent::LogDirFailed(path, fault));
+                }
+                Outcome::RetentionDue(slot, start) => self.logs.log_starts().want(slot, start),
+                Outcome::Unlinked(name) => self.logs.on_unlinked(&name),
+                Outcome::Foreign(slot, directory) => {
+                    self.forget(slot);
+                    self.logs.on_foreign(env, directory);
+                }
+                Outcome::Told(event) => env.emit(event),
+            }
+        }
+    }
+
+    /// Truncates the logs whose checkpoints allow it; returns whether there were any.
+    pub(crate) fn truncate_logs(&mut self, env: &mut Env<'_>) -> bool {
+        self.logs.truncate_logs(env, &mut self.partitions)
+    }
+
+    /// Performs the partitions' duties up to the next one that concerns the broker.
+    pub(crate) fn poll_duty(&mut self) -> Option<ReplicaEvent> {
+        loop {
+            let (slot, duty) = self.partitions.poll_duty()?;
+            let Some(partition) = self.partitions.get(slot) else {
+                continue;
+            };
+            let partition = TopicIdPartition {
+                topic_id: partition.topic_id(),
+                partition: partition.name().partition,
+            };
+            match duty {
+                PartitionDuty::Open => self.logs.open_later(slot),
+                PartitionDuty::Follow { leader } => self.fetchers.follow(slot, partition, leader),
+                PartitionDuty::Unfollow => self.fetchers.unfollow(slot),
+                PartitionDuty::Ask => self.fetchers.wake(slot),
+                PartitionDuty::ProposeIsr(proposal) => {
+                    self.isr_proposals.submit(slot, partition, proposal);
+                }
+                PartitionDuty::LowerRecoveryPoint(to) => {
+                    self.logs.prepare_truncation(slot, partition, to);
+                }
+                PartitionDuty::KeepLogStart => self.logs.await_log_start(slot),
+                PartitionDuty::KeepHighWatermark => self.logs.await_high_watermark(slot),
+                PartitionDuty::Serve => {
+                    return Some(ReplicaEvent::Partition(slot, PartitionChange::Grown));
+                }
+            }
+        }
+    }
+
+    /// Submits the checkpoints and the group commit that this turn made necessary.
+    pub(crate) fn end_turn(&mut self, env: &mut Env<'_>) {
+        self.logs.checkpoint_stale_names(env, &mut self.partitions);
+        while let Some((topic_id, partition_id)) = self.logs.pop_unblocked() {
+            self.add_partition(env, topic_id, partition_id, Provenance::Created);
+        }
+        self.logs.end_turn(env, &mut self.partitions);
+        self.flush(env);
+    }
+
+    pub(crate) fn flush(&mut self, env: &mut Env<'_>) {
+        self.partitions.flush(env.io.storage);
+    }
+
+    /// Returns whether a log is open or opening, so that a clean shutdown must close it.
+    pub(crate) fn must_close(&self, slot: SlotId) -> bool {
+        self.partitions.get(slot).is_some_and(|partition| {
+            matches!(
+                partition.state(),
+                PartitionState::Open | PartitionState::Opening
+            )
+        })
+    }
+
+    /// Closes a log if it is open; [`ReplicaEvent::LogClosed`] follows.
+    pub(crate) fn close_log(&mut self, env: &mut Env<'_>, slot: SlotId) {
+        self.partitions
+            .with(&mut env.io, slot, |partition, log, effects| {
+                partition.close(log, effects);
+            });
+    }
+
+    /// See [`LogManager::write_final_checkpoints`].
+    pub(crate) fn write_final_checkpoints(&mut self, env: &mut Env<'_>, all_closed: bool) -> bool {
+        self.logs
+            .write_final_checkpoints(env, &self.partitions, all_closed)
+    }
+
+    /// See [`LogManager::mark_clean`].
+    pub(crate) fn mark_clean(&mut self, env: &mut Env<'_>) -> bool {
+        self.logs.mark_clean(env, &self.partitions)
+    }
+
+    /// Drops all pending work for a partition that is gone.
+    fn forget(&mut self, slot: SlotId) {
+        self.logs.forget(slot);
+        self.fetchers.unfollow(slot);
+        self.isr_proposals.withdraw(slot);
+    }
+}
+
+/// How a partition comes to this broker, which decides whether its log needs recovery.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Provenance {
+    /// Created while this broker runs.
+    Created,
+    /// In the metadata at a start after a clean shutdown.
+    CleanStart,
+    /// In the metadata at a start after a crash.
+    UncleanStart,
+}

@@ -1,0 +1,288 @@
+//! Keeps the local replicas in step with the committed metadata.
+
+use std::sync::Arc;
+
+use super::{Env, Provenance, ReplicaManager};
+use crate::{
+    controller::image::{
+        Change, ConfigResource, MetadataImage, NO_LEADER, PartitionImage, ResourceKind,
+    },
+    event::Event,
+    ids::{NodeId, TopicName, TopicPartition, Uuid},
+    planted::Planted,
+    replication::{
+        Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition, ReplicationConfig, SlotId,
+    },
+};
+
+impl ReplicaManager {
+    /// Adds all assigned partitions. The broker's registration must be committed, so that every later assignment belongs to
+    /// this incarnation.
+    pub(crate) fn start(&mut self, env: &mut Env<'_>) {
+        let cluster = env.cluster();
+        let has_marker = self.logs.clean_epoch().is_some();
+        // The marker counts only for the incarnation that registered last (KIP-966). B45 trusts any marker.
+        let clean = cluster.was_clean() || has_marker && env.io.planted.has(Planted::B45);
+        let replication = ReplicationConfig::from(&cluster.settings);
+        self.partitions.configure(replication);
+        self.fetchers = Fetchers::new(replication);
+        self.update_brokers(env);
+        if env.io.planted.has(Planted::B76) {
+            self.logs.clear_leftovers(env, &self.partitions);
+        }
+        let provenance = if clean {
+            Provenance::CleanStart
+        } else {
+            Provenance::UncleanStart
+        };
+        for (topic_id, partition_id) in all_partitions(cluster.image()) {
+            self.add_partition(env, topic_id, partition_id, provenance);
+        }
+        if has_marker {
+            env.emit(Event::CleanShutdown { found: clean });
+        }
+        self.logs.finish_loading(env, &self.partitions);
+    }
+
+    /// Applies a metadata snapshot by comparing it with the local partitions.
+    pub(crate) fn reload(&mut self, env: &mut Env<'_>) {
+        let image = env.cluster().image();
+        let known = self.partitions.topics();
+        let gone: Vec<(TopicName, Uuid)> = known
+            .filter(|(_, id)| image.topic_by_id(*id).is_none())
+            .map(|(name, id)| (name.clone(), id))
+            .collect();
+        self.update_brokers(env);
+        for (topic, id) in gone {
+            self.remove_topic(env, &topic, id);
+        }
+        // Configs first: an ISR is judged by the settings that came with it.
+        self.apply_config(env, &ConfigResource::all_brokers());
+        for (topic_id, partition_id) in all_partitions(image) {
+            if self.slot_of(topic_id, partition_id).is_some() {
+                self.reassign(env, topic_id, partition_id);
+            } else {
+                self.add_partition(env, topic_id, partition_id, Provenance::Created);
+            }
+        }
+    }
+
+    /// Applies one committed metadata change.
+    pub(crate) fn apply(&mut self, env: &mut Env<'_>, change: &Change) {
+        match *change {
+            Change::PartitionCreated {
+                topic_id,
+                partition_id,
+            } => {
+                self.add_partition(env, topic_id, partition_id, Provenance::Created);
+            }
+            Change::PartitionChanged {
+                topic_id,
+                partition_id,
+            } => {
+                emit(env, topic_id, partition_id, partition_changed);
+                self.reassign(env, topic_id, partition_id);
+            }
+            Change::LeaderElectedUncleanly {
+                topic_id,
+                partition_id,
+            } => {
+                emit(env, topic_id, partition_id, elected_uncleanly);
+                emit(env, topic_id, partition_id, partition_changed);
+                self.reassign(env, topic_id, partition_id);
+            }
+            Change::TopicRemoved(ref topic) => self.remove_topic(env, topic.name(), topic.id()),
+            Change::Config(ref resource) => self.apply_config(env, resource),
+            Change::Broker(node) => self.update_broker(env, node),
+            // This bumps the partition epoch, which the leader's next ISR proposal must carry.
+            Change::ElrCleared(ref partitions) => {
+                for &(topic_id, partition_id) in partitions {
+                    self.reassign(env, topic_id, partition_id);
+                }
+            }
+            Change::None
+            | Change::FeatureLevel(_)
+            | Change::ClusterId
+            | Change::Voters
+            | Change::TopicCreated(_) => {}
+        }
+    }
+
+    fn slot_of(&self, topic_id: Uuid, partition_id: i32) -> Option<SlotId> {
+        let name = self.partitions.topic_name(topic_id)?;
+        self.partitions.slot(name.as_str(), partition_id)
+    }
+
+    pub(super) fn add_partition(
+        &mut self,
+        env: &mut Env<'_>,
+        topic_id: Uuid,
+        partition_id: i32,
+        provenance: Provenance,
+    ) {
+        let cluster = env.cluster();
+        let Some((name, partition)) = find(cluster.image(), topic_id, partition_id) else {
+            return;
+        };
+        if !partition.replicas.contains(&self.node_id) {
+            return;
+        }
+        let Some((hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
+            return;
+        };
+        let new = NewPartition {
+            settings: Arc::new(cluster.topic_settings(name.topic.as_str())),
+            name,
+            topic_id,
+            root: self.logs.root().clone(),
+            vouched: hint.clean || !hint.shared_name,
+            hint,
+            assignment: assignment(partition, self.node_id),
+        };
+        let Some(slot) = self.partitions.add(new) else {
+            return;
+        };
+        self.partitions.with(&mut env.io, slot, |partition, _, _| {
+            partition.seed_high_watermark(high_watermark);
+        });
+        if provenance == Provenance::UncleanStart {
+            self.logs.open_later(slot);
+        }
+    }
+
+    fn remove_topic(&mut self, env: &mut Env<'_>, topic: &TopicName, topic_id: Uuid) {
+        let partitions = self.partitions.of_topic(topic.as_str());
+        let (slots, names): (Vec<SlotId>, Vec<TopicPartition>) = partitions
+            .map(|(slot, partition)| (slot, partition.name().clone()))
+            .unzip();
+        for slot in slots {
+            self.forget(slot);
+        }
+        self.partitions.delete_topic(&mut env.io, topic);
+        self.logs.on_topic_deleted(topic_id, names);
+    }
+
+    fn reassign(&mut self, env: &mut Env<'_>, topic_id: Uuid, partition_id: i32) {
+        let Some((name, partition)) = find(env.cluster().image(), topic_id, partition_id) else {
+            return;
+        };
+        let Some(slot) = self.partitions.slot(name.topic.as_str(), partition_id) else {
+            return;
+        };
+        let assignment = assignment(partition, self.node_id);
+        let leads = self
+            .partitions
+            .with(&mut env.io, slot, |partition, log, effects| {
+                partition.assign(log, assignment, effects);
+                partition.leadership().is_some()
+            });
+        if leads == Some(false) {
+            self.isr_proposals.withdraw(slot);
+        }
+    }
+
+    /// A broker config affects every topic that does not override it.
+    fn apply_config(&mut self, env: &mut Env<'_>, resource: &ConfigResource) {
+        let named =
+            |(slot, partition): (SlotId, &Partition)| (slot, partition.name().topic.clone());
+        let affected: Vec<(SlotId, TopicName)> = if resource.kind == ResourceKind::Topic {
+            self.partitions
+                .of_topic(&resource.name)
+                .map(named)
+                .collect()
+        } else {
+            self.partitions.iter().map(named).collect()
+        };
+        for (slot, topic) in affected {
+            let settings = Arc::new(env.cluster().topic_settings(topic.as_str()));
+            self.partitions
+                .with(&mut env.io, slot, |partition, _, effects| {
+                    partition.set_settings(settings, effects);
+                });
+        }
+    }
+
+    /// Updates a broker's epoch and whether it may join an ISR.
+    fn update_broker(&mut self, env: &mut Env<'_>, node: NodeId) {
+        let broker = env
+            .cluster()
+            .image()
+            .broker(node)
+            .map(|broker| KnownBroker {
+                epoch: broker.epoch,
+                is_active: broker.is_active(),
+            });
+        self.partitions.set_broker(&mut env.io, node, broker);
+    }
+
+    fn update_brokers(&mut self, env: &mut Env<'_>) {
+        for node in env.cluster().image().brokers().keys() {
+            self.update_broker(env, *node);
+        }
+    }
+}
+
+fn all_partitions(image: &MetadataImage) -> impl Iterator<Item = (Uuid, i32)> {
+    image
+        .topics()
+        .flat_map(|topic| (0..topic.partition_count()).map(|at| (topic.id(), at)))
+}
+
+/// Returns `None` if a later record has deleted the topic already.
+fn find(
+    image: &MetadataImage,
+    topic_id: Uuid,
+    partition: i32,
+) -> Option<(TopicPartition, &PartitionImage)> {
+    let topic = image.topic_by_id(topic_id)?;
+    let name = TopicPartition {
+        topic: topic.name().clone(),
+        partition,
+    };
+    Some((name, topic.partition(partition)?))
+}
+
+/// Every broker emits partition changes, whether or not it has a replica.
+fn emit(
+    env: &mut Env<'_>,
+    topic_id: Uuid,
+    partition_id: i32,
+    event: fn(TopicPartition, Uuid, &PartitionImage) -> Event,
+) {
+    if let Some((name, partition)) = find(env.cluster().image(), topic_id, partition_id) {
+        env.emit(event(name, topic_id, partition));
+    }
+}
+
+fn elected_uncleanly(name: TopicPartition, topic_id: Uuid, partition: &PartitionImage) -> Event {
+    Event::LeaderElectedUncleanly {
+        partition: name,
+        topic_id,
+        leader: partition.leader,
+        epoch: partition.leader_epoch,
+        is_only_replica: partition.replicas.len() == 1,
+    }
+}
+
+fn partition_changed(name: TopicPartition, topic_id: Uuid, partition: &PartitionImage) -> Event {
+    Event::PartitionChanged {
+        partition: name,
+        topic_id,
+        partition_epoch: partition.partition_epoch,
+        leader: (partition.leader != NO_LEADER).then_some(partition.leader),
+        epoch: partition.leader_epoch,
+        isr: partition.isr.clone(),
+    }
+}
+
+fn assignment(partition: &PartitionImage, local: NodeId) -> LeaderAssignment {
+    LeaderAssignment {
+        epoch: partition.leader_epoch,
+        partition_epoch: partition.partition_epoch,
+        leader: (partition.leader != NO_LEADER).then_some(partition.leader),
+        local,
+        replicas: partition.replicas.clone(),
+        adding: partition.adding_replicas.len(),
+        isr: partition.isr.clone(),
+    }
+}
