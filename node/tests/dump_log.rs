@@ -3,20 +3,6 @@
 //! Run it with `cargo test -p seedlog --test dump_log`; it installs Kafka's tools below `target/` first (see
 //! `.ci/client-tools`).
 
-#[path = "clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that start other brokers")]
-mod broker;
-#[path = "foreign_clients/client.rs"]
-#[expect(dead_code, reason = "shared with tests that consume")]
-mod client;
-#[path = "foreign_clients/program.rs"]
-mod program;
-#[path = "clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
-#[path = "clients/tools.rs"]
-mod tools;
-
 use std::{
     collections::BTreeSet,
     fs,
@@ -25,11 +11,12 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use crate::{
+use seedlog_test_support::{
     broker::Site,
     client::{CODECS, Client as _, Produce, Record},
     program::Program,
     raw::{Batch, Connection},
+    tools,
 };
 
 const TOPIC: &str = "dumped";

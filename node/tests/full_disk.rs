@@ -4,13 +4,6 @@
 //! Run it with `cargo test -p seedlog --test full_disk`. It starts itself again in a namespace in which it may mount a small file
 //! system of its own; where the system allows nobody that, it says so and shows nothing.
 
-#[path = "clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that start it otherwise")]
-mod broker;
-#[path = "clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
-
 use std::{
     fs,
     path::Path,
@@ -19,7 +12,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use crate::{
+use seedlog_test_support::{
     broker::{Process, Site},
     raw::{Batch, Connection},
 };

@@ -5,13 +5,6 @@
 //! short at the end of the log, indexes that are gone. What a kill alone cannot show (the page cache survives it) the
 //! simulator does.
 
-#[path = "clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that start it otherwise")]
-mod broker;
-#[path = "clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
-
 use std::{
     collections::{BTreeMap, HashSet, VecDeque},
     fs::{self, File},
@@ -23,9 +16,9 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use crate::{
+use seedlog_test_support::{
     broker::Site,
-    raw::{Batch, Connection},
+    raw::{self, Batch, Connection},
 };
 
 /// What was acknowledged: by topic, partition and base offset, the ids of the batch's records.

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, thread, time::Duration};
 
-use crate::{
-    client::{Client, records},
-    process::{Broker, FlushRule, folder},
+use seedlog_test_support::{
+    broker::{FlushPolicy, Process, Site},
+    paths::temp_dir,
+    raw::Connection,
 };
 
 /// Offset and value of acknowledged records.
@@ -12,20 +13,19 @@ type Acknowledged = Vec<(i64, Vec<u8>)>;
 
 /// Produces until the broker is gone.
 fn produce_until_killed(
-    broker: &Broker,
+    broker: &Process,
     round: u32,
     producer: u32,
 ) -> thread::JoinHandle<Acknowledged> {
-    let address = broker.address;
+    let mut client = Connection::to(broker.address());
     thread::spawn(move || {
         let mut acknowledged = Acknowledged::new();
-        let mut client = Client::connect(address);
         for number in 0_u32.. {
             let mut value =
                 format!("round {round} producer {producer} number {number} ").into_bytes();
             // Sizes around those of pages and blocks.
             value.resize(value.len() + (number as usize * 997) % 9000, b'.');
-            match client.produce(TOPIC, &value) {
+            match client.append(TOPIC, &value) {
                 Ok(offset) => acknowledged.push((offset, value)),
                 Err(_) => break,
             }
@@ -34,31 +34,15 @@ fn produce_until_killed(
     })
 }
 
-/// Reads the whole log: the value of the record at each offset.
-fn read_all(client: &mut Client) -> BTreeMap<i64, Vec<u8>> {
-    let mut values = BTreeMap::new();
-    loop {
-        let from = values.last_key_value().map_or(0, |(last, _)| last + 1);
-        let batches = client.fetch(TOPIC, from).unwrap();
-        if batches.is_empty() {
-            return values;
-        }
-        for (offset, value) in records(&batches) {
-            if offset >= from {
-                values.insert(offset, value);
-            }
-        }
-    }
-}
-
 /// Fifty kills at different moments; after each, everything that was ever acknowledged is there, byte for byte, at its offset.
 #[test]
 fn nothing_acknowledged_is_lost_by_kills() {
-    let dir = folder();
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), FlushPolicy::Durable.setting());
     let mut acknowledged = BTreeMap::new();
     for round in 0..KILLS {
-        let broker = Broker::start(dir.path(), FlushRule::Durable);
-        let mut client = Client::connect(broker.address);
+        let broker = site.start();
+        let mut client = Connection::to(broker.address());
         client.await_topic(TOPIC);
         let producers = [0, 1, 2].map(|producer| produce_until_killed(&broker, round, producer));
         thread::sleep(Duration::from_millis(20 + u64::from(round * 37 % 200)));
@@ -70,7 +54,7 @@ fn nothing_acknowledged_is_lost_by_kills() {
             }
         }
         if round % 10 == 9 || round == 0 {
-            check(dir.path(), &acknowledged);
+            check(&site, &acknowledged);
         }
     }
     assert!(
@@ -80,9 +64,9 @@ fn nothing_acknowledged_is_lost_by_kills() {
     );
 }
 
-fn check(dir: &std::path::Path, acknowledged: &BTreeMap<i64, Vec<u8>>) {
-    let broker = Broker::start(dir, FlushRule::Durable);
-    let kept = read_all(&mut Client::connect(broker.address));
+fn check(site: &Site, acknowledged: &BTreeMap<i64, Vec<u8>>) {
+    let broker = site.start();
+    let kept = Connection::to(broker.address()).values(TOPIC);
     for (offset, value) in acknowledged {
         let kept = kept.get(offset);
         assert!(
@@ -90,7 +74,7 @@ fn check(dir: &std::path::Path, acknowledged: &BTreeMap<i64, Vec<u8>>) {
             "acknowledged record {offset} is lost or changed"
         );
     }
-    assert_eq!(broker.stop().0, Some(0));
+    assert!(broker.stop().success());
 }
 
 const KILLS: u32 = 50;

@@ -1,12 +1,10 @@
-//! The `seedlog` command as a process of its own, spoken to in raw frames.
+//! The `seedlog` process and its driver, tested with real sockets, files and signals.
 
 #![expect(
     clippy::unwrap_used,
     reason = "what these helpers cannot get is the failure of the test that asked"
 )]
 
-mod client;
+mod driver;
 mod kills;
-mod process;
 mod start;
-mod trace;

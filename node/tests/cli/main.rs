@@ -10,36 +10,27 @@ mod slow_broker;
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
     net::TcpListener,
-    process::{Child, Command, Output, Stdio},
+    process::{Command, Output, Stdio},
     thread,
 };
 
+use seedlog_test_support::{broker::Process, paths::temp_dir};
 use tempfile::TempDir;
 
 /// `seedlog dev` on a free port and a fresh folder.
 struct Broker {
-    process: Child,
+    _process: Process,
     address: String,
     _data: TempDir,
 }
 
 impl Broker {
     fn start() -> Self {
-        let data = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let mut process = Command::new(env!("CARGO_BIN_EXE_seedlog"))
-            .args(["dev", "--listen", "127.0.0.1:0", "--data"])
-            .arg(data.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        let mut ready = String::new();
-        let mut lines = BufReader::new(process.stdout.take().unwrap());
-        lines.read_line(&mut ready).unwrap();
-        let address = ready.trim().strip_prefix("ready bootstrap=").unwrap();
+        let data = temp_dir();
+        let process = Process::dev(data.path(), &[], Stdio::null());
         Self {
-            process,
-            address: address.to_owned(),
+            address: process.address().to_string(),
+            _process: process,
             _data: data,
         }
     }
@@ -55,13 +46,6 @@ impl Broker {
     fn fails(&self, line: &str, input: &[u8]) -> (i32, String) {
         let output = run(&self.address, line, input);
         (output.status.code().unwrap(), errors(&output))
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 

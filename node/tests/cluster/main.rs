@@ -6,16 +6,8 @@
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
 
-#[path = "../clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that start it otherwise")]
-mod broker;
-mod links;
 mod load;
-#[path = "../clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
 mod scenarios;
-mod trio;
 mod verify;
 
 use std::{
@@ -23,6 +15,8 @@ use std::{
     process::ExitCode,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
+
+use seedlog_test_support::{links, raw, trio};
 
 /// What the command line asks for.
 struct Arguments {

@@ -8,21 +8,11 @@
 //! names another binary than the one just built.
 
 mod batch;
-#[path = "../clients/broker.rs"]
-#[expect(
-    dead_code,
-    reason = "shared with tests that also kill and freeze brokers"
-)]
-mod broker;
 mod cases;
 mod cluster;
-mod connection;
 mod ghosts;
 mod known;
 mod normalise;
-#[path = "../clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
 mod report;
 mod run;
 mod schema;
@@ -35,6 +25,8 @@ use std::{
     process::{Command, ExitCode, Stdio},
     thread,
 };
+
+use seedlog_test_support::{broker, raw};
 
 use crate::{
     cases::Case,

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::{Cluster, Listener},
-    connection::{Connection, Reply, framed},
     ghosts::Ghost,
     normalise::Names,
+    raw::{Connection, Reply, framed},
     schema::Schemas,
     wire,
 };
@@ -143,8 +143,8 @@ impl<'a> Run<'a> {
         let second = thread::spawn(move || {
             thread::sleep(Duration::from_millis(max_wait_ms / 6));
             if let Ok(mut connection) = Connection::open(address) {
-                connection.send(&beside);
-                connection.receive(PATIENCE);
+                let _closed = connection.send_bytes(&beside);
+                connection.reply(PATIENCE);
             }
         });
         self.send_timed(api, version, body, max_wait_ms);
@@ -466,7 +466,7 @@ impl<'a> Run<'a> {
             self.connection = Connection::open(self.address()).ok();
         }
         if let Some(connection) = &mut self.connection {
-            connection.send(bytes);
+            let _closed = connection.send_bytes(bytes);
         }
     }
 
@@ -474,7 +474,7 @@ impl<'a> Run<'a> {
         let reply = self
             .connection
             .as_mut()
-            .map_or(Reply::Closed, |connection| connection.receive(patience));
+            .map_or(Reply::Closed, |connection| connection.reply(patience));
         if matches!(reply, Reply::Closed) {
             self.connection = None;
         }

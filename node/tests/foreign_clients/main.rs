@@ -7,33 +7,15 @@
 //! the restarts against Apache Kafka, which shows that the checks ask for nothing else than Kafka does. `SEEDLOG_BIN` names another binary than
 //! the one just built.
 
-#[path = "../clients/broker.rs"]
-mod broker;
 mod cases;
-mod client;
 mod kcat;
-#[path = "../cluster/links.rs"]
-#[expect(dead_code, reason = "shared with tests that cut links")]
-mod links;
 mod matrix;
-mod program;
-#[path = "../clients/proxy.rs"]
-mod proxy;
-#[path = "../clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that also read values")]
-mod raw;
 mod rolling;
 mod suite;
-#[path = "../clients/tools.rs"]
-mod tools;
-#[path = "../cluster/trio.rs"]
-#[expect(
-    dead_code,
-    reason = "shared with tests that also kill and freeze nodes"
-)]
-mod trio;
 
 use std::{env, fs, path::Path, process::ExitCode};
+
+use seedlog_test_support::{broker, client, program, proxy, raw, tools, trio};
 
 use crate::suite::Suite;
 

@@ -5,28 +5,24 @@
 //! `.ci/odradek`). After `--`: `--write-baseline` records the outcomes of one broker anew; `--against-kafka` asks Apache Kafka
 //! instead, prints what does not pass there and compares nothing. `SEEDLOG_BIN` names another binary than the one just built.
 
-#[path = "../clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that also stop brokers")]
-mod broker;
-#[path = "../clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
 mod router;
-#[path = "../clients/tools.rs"]
-mod tools;
 
 use std::{
     collections::BTreeMap,
     env, fs,
-    io::{BufRead as _, BufReader},
     net::SocketAddr,
     path::Path,
-    process::{Child, Command, ExitCode, Stdio},
+    process::{Command, ExitCode},
 };
+
+use seedlog_test_support::{broker, tools};
 
 use serde_json::Value;
 
-use crate::{broker::Site, router::Router};
+use crate::{
+    broker::{Process, Site},
+    router::Router,
+};
 
 /// What Seedlog serves, as the first part of a check's name.
 const SERVED: [&str; 6] = [
@@ -117,43 +113,21 @@ fn check(tool: &Path, baseline: &Path, work: &Path) -> ExitCode {
     }
 }
 
-/// `seedlog dev`, killed when dropped.
-struct Dev(Child);
-
-impl Drop for Dev {
-    fn drop(&mut self) {
-        let _already_gone = self.0.kill();
-        let _already_gone = self.0.wait();
-    }
-}
-
-fn start(brokers: u16, work: &Path) -> (Dev, Vec<SocketAddr>) {
+fn start(brokers: u16, work: &Path) -> (Process, Vec<SocketAddr>) {
     let folder = work.join(format!("{brokers}-brokers"));
     if folder.exists() {
         fs::remove_dir_all(&folder).expect("the folder of an earlier run can be removed");
     }
     fs::create_dir_all(&folder).expect("a folder below target/ can be made");
-    let binary = env::var_os("SEEDLOG_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_seedlog").into());
     let log =
         fs::File::create(folder.join("broker.log")).expect("a file below target/ can be made");
-    let mut child = Command::new(binary)
-        .args(["dev", "--brokers", &brokers.to_string()])
-        .args(["--listen", "127.0.0.1:0", "--data"])
-        .arg(folder.join("data"))
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(log)
-        .spawn()
-        .expect("the broker's binary starts");
-    let stdout = child.stdout.take().expect("standard output is a pipe");
-    let dev = Dev(child);
-    let mut line = String::new();
-    let read = BufReader::new(stdout).read_line(&mut line);
-    read.expect("standard output can be read");
-    let addresses = line.trim().strip_prefix("ready bootstrap=");
-    let addresses = addresses.unwrap_or_else(|| panic!("the broker said {line:?}"));
-    let address = |text: &str| text.parse().expect("an address");
-    (dev, addresses.split(',').map(address).collect())
+    let dev = Process::dev(
+        &folder.join("data"),
+        &["--brokers", &brokers.to_string()],
+        log,
+    );
+    let addresses = dev.addresses().to_vec();
+    (dev, addresses)
 }
 
 /// What the tool said.

@@ -284,13 +284,7 @@ fn waiting(cases: &mut Cases<'_>) {
         request["maxWaitMs"] = 300.into();
         let fetch = run.frame(API, 12, &request);
         let metadata = run.frame("Metadata", 1, &json!({ "topics": [] }));
-        run.write_bytes(
-            &[
-                crate::connection::framed(&fetch),
-                crate::connection::framed(&metadata),
-            ]
-            .concat(),
-        );
+        run.write_bytes(&[crate::raw::framed(&fetch), crate::raw::framed(&metadata)].concat());
         let (first, second) = (run.next_correlation(), run.next_correlation());
         run.note("in order", (first + 1 == second).into());
     });

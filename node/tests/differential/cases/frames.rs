@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{APIS, Cases};
-use crate::connection::framed;
+use crate::raw::framed;
 
 pub(crate) fn add(cases: &mut Cases<'_>) {
     sizes(cases);

@@ -4,13 +4,13 @@ use super::bytes::{Input, Output, count};
 
 /// A record batch as it stands on the wire.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Batch {
-    pub(crate) bytes: Vec<u8>,
+pub struct Batch {
+    pub bytes: Vec<u8>,
 }
 
 impl Batch {
     /// Makes an uncompressed batch without keys; each value is one record, and all share a timestamp.
-    pub(crate) fn of(values: &[Vec<u8>], timestamp: i64) -> Self {
+    pub fn of(values: &[Vec<u8>], timestamp: i64) -> Self {
         let last = i32::try_from(values.len()).expect("few records") - 1;
         let mut checked = Output::default();
         checked
@@ -48,7 +48,7 @@ impl Batch {
     }
 
     /// Cuts records into batches; a partial one at the end is left out.
-    pub(crate) fn split(mut records: &[u8]) -> Vec<Self> {
+    pub fn split(mut records: &[u8]) -> Vec<Self> {
         let mut out = Vec::new();
         while let Some(length) = records.get(8..12) {
             let length = u32::from_be_bytes(length.try_into().expect("four bytes"));
@@ -65,30 +65,30 @@ impl Batch {
     }
 
     /// What a broker must keep as the producer wrote it.
-    pub(crate) fn kept_bytes(&self) -> &[u8] {
+    pub fn kept_bytes(&self) -> &[u8] {
         &self.bytes[16..]
     }
 
-    pub(crate) fn base_offset(&self) -> i64 {
+    pub fn base_offset(&self) -> i64 {
         Input::of(&self.bytes).i64()
     }
 
     /// The offset after the batch's last record.
-    pub(crate) fn next_offset(&self) -> i64 {
+    pub fn next_offset(&self) -> i64 {
         self.base_offset() + i64::from(Input::of(&self.bytes[23..]).i32()) + 1
     }
 
-    pub(crate) fn leader_epoch(&self) -> i32 {
+    pub fn leader_epoch(&self) -> i32 {
         Input::of(&self.bytes[12..]).i32()
     }
 
     /// The codec's name.
-    pub(crate) fn codec(&self) -> &'static str {
+    pub fn codec(&self) -> &'static str {
         ["none", "gzip", "snappy", "lz4", "zstd", "5?", "6?", "7?"][usize::from(self.bytes[22] & 7)]
     }
 
     /// The values of an uncompressed batch; the checksum is checked.
-    pub(crate) fn values(&self) -> Vec<Vec<u8>> {
+    pub fn values(&self) -> Vec<Vec<u8>> {
         assert_eq!(self.codec(), "none");
         let crc = u32::from_be_bytes(self.bytes[17..21].try_into().expect("four bytes"));
         assert_eq!(

@@ -4,14 +4,7 @@
 //! acknowledged batch is synced between the write of the batch and the answer, and so is the directory of a file that is new
 //! since the last answer. Under `replicated` answers leave without any sync. The answers are read from the trace itself.
 
-#[path = "clients/broker.rs"]
-#[expect(dead_code, reason = "shared with tests that kill brokers")]
-mod broker;
-#[path = "clients/raw/mod.rs"]
-#[expect(dead_code, reason = "shared with tests that ask for more")]
-mod raw;
-#[path = "clients/strace.rs"]
-mod strace;
+mod lone_client;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -21,10 +14,10 @@ use std::{
     thread,
 };
 
-use crate::{
+use seedlog_test_support::{
     broker::Site,
-    raw::{Batch, Connection},
-    strace::Call,
+    raw::{self, Batch, Connection},
+    strace::{self, Call},
 };
 
 const CALLS: &str = "trace=openat,mkdir,mkdirat,rename,renameat,renameat2,write,writev,pwrite64,pwritev,pwritev2,\
@@ -38,12 +31,7 @@ fn main() {
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("sync-trace");
     let site = Site::new(&work, None, "");
     let trace = work.join("trace");
-    let to = trace.to_str().expect("a path in UTF-8");
-    // Strings and paths in hexadecimal, whole; descriptors with what is behind them.
-    let strace = [
-        "strace", "-f", "-ttt", "-yy", "-xx", "-s", "100000", "-e", CALLS, "-o", to,
-    ];
-    let process = site.start_under(&strace);
+    let process = strace::start(&site, CALLS, &trace);
     let mut connection =
         Connection::open(site.address()).expect("a ready broker accepts connections");
     let small = ("segment.bytes", "1048576");
@@ -76,7 +64,9 @@ fn main() {
     println!("{} system calls traced", calls.len());
     check_durable(&site, &calls, &answers(&calls, &ports, "durable"));
     check_replicated(&site, &calls, &answers(&calls, &ports, "replicated"));
-    println!("2 passed, 0 failed");
+    lone_client::every_durable_response_follows_an_fsync();
+    lone_client::replicated_response_needs_no_fsync_and_no_other_thread();
+    println!("4 passed, 0 failed");
 }
 
 /// Produces on new connections, and hands back their ports with the topic.

@@ -6,50 +6,69 @@ use std::{
     net::{Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
-    sync::mpsc,
+    sync::{Mutex, mpsc},
     thread,
     time::{Duration, Instant},
 };
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::raw::Connection;
+use crate::{paths, raw::Connection};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A broker's default flush policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlushPolicy {
+    Durable,
+    Replicated,
+}
+
+impl FlushPolicy {
+    /// The line of `server.properties` that selects it.
+    pub fn setting(self) -> &'static str {
+        match self {
+            Self::Durable => "log.flush.interval.messages=1\n",
+            Self::Replicated => "log.flush.interval.messages=9223372036854775807\n",
+        }
+    }
+}
 
 /// A folder with settings and data on which a broker runs again and again.
 #[derive(Debug)]
-pub(crate) struct Site {
+pub struct Site {
     folder: PathBuf,
     address: SocketAddr,
 }
 
 impl Site {
     /// Empties the folder and writes settings for a broker there. What is advertised may be a proxy's address.
-    pub(crate) fn new(folder: &Path, advertised: Option<SocketAddr>, more: &str) -> Self {
-        if folder.exists() {
-            fs::remove_dir_all(folder).expect("the folder of an earlier run can be removed");
-        }
-        fs::create_dir_all(folder.join("data")).expect("a folder below target/ can be made");
+    pub fn new(folder: &Path, advertised: Option<SocketAddr>, more: &str) -> Self {
         let [address, controller] = free_ports();
         let advertised = advertised.unwrap_or(address);
         let settings = format!(
             "process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\n\
              listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
              controller.quorum.voters=1@{controller}\nlisteners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
-             advertised.listeners=PLAINTEXT://{advertised}\nlog.dirs={}\n\
+             advertised.listeners=PLAINTEXT://{advertised}\n\
              offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
-             transaction.state.log.min.isr=1\n{more}",
-            folder.join("data").display()
+             transaction.state.log.min.isr=1\n{more}"
         );
-        fs::write(folder.join("server.properties"), settings)
-            .expect("a file below target/ can be written");
-        Self {
-            folder: folder.to_owned(),
+        Self::with(folder, address, &settings)
+    }
+
+    /// A single node with minimal settings that picks a free port at each start: see [`Process::address`].
+    pub fn standalone(dir: &Path, more: &str) -> Self {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+        Self::with(
+            dir,
             address,
-        }
+            &format!("listeners=PLAINTEXT://{address}\n{more}"),
+        )
     }
 
     /// Empties the folder and writes these settings there, for a node that listens at an address.
-    pub(crate) fn with(folder: &Path, address: SocketAddr, settings: &str) -> Self {
+    pub fn with(folder: &Path, address: SocketAddr, settings: &str) -> Self {
         if folder.exists() {
             fs::remove_dir_all(folder).expect("the folder of an earlier run can be removed");
         }
@@ -65,29 +84,29 @@ impl Site {
     }
 
     /// Where the broker listens, whatever it advertises.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Where the broker keeps a partition.
-    pub(crate) fn partition(&self, topic: &str, partition: i32) -> PathBuf {
+    pub fn partition(&self, topic: &str, partition: i32) -> PathBuf {
         self.folder
             .join("data")
             .join(format!("{topic}-{partition}"))
     }
 
     /// Starts Seedlog and waits until it is ready.
-    pub(crate) fn start(&self) -> Process {
+    pub fn start(&self) -> Process {
         self.start_under(&[])
     }
 
     /// Starts Seedlog as the last argument of another command, which stays in between.
-    pub(crate) fn start_under(&self, wrapper: &[&str]) -> Process {
+    pub fn start_under(&self, wrapper: &[&str]) -> Process {
         let mut process = self.launch_under(wrapper);
         assert!(
-            process.ready(Duration::from_secs(60)),
-            "no ready line within a minute; the broker's log is {}",
-            self.log().display()
+            process.ready(START_TIMEOUT),
+            "no ready line within a minute; the broker's log:\n{}",
+            fs::read_to_string(self.log()).unwrap_or_default()
         );
         if !wrapper.is_empty() {
             process.broker = only_child(process.broker);
@@ -96,13 +115,12 @@ impl Site {
     }
 
     /// Starts Seedlog and does not wait: one node of several may need the others.
-    pub(crate) fn launch(&self) -> Process {
+    pub fn launch(&self) -> Process {
         self.launch_under(&[])
     }
 
     fn launch_under(&self, wrapper: &[&str]) -> Process {
-        let binary =
-            std::env::var_os("SEEDLOG_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_seedlog").into());
+        let binary = paths::binary();
         let mut command = match wrapper {
             [] => Command::new(binary),
             [first, rest @ ..] => {
@@ -114,19 +132,11 @@ impl Site {
         command
             .args(["start", "--config"])
             .arg(self.folder.join("server.properties"));
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(self.log_file());
-        let child = command.spawn().expect("the broker's binary starts");
-        Process {
-            broker: child.id(),
-            child,
-        }
+        Process::spawn(command.stdout(Stdio::piped()).stderr(self.log_file()))
     }
 
     /// Starts Apache Kafka from its jars instead: the programs and checks themselves can be checked against it.
-    pub(crate) fn start_kafka(&self, distribution: &Path) -> Process {
+    pub fn start_kafka(&self, distribution: &Path) -> Process {
         let process = self.launch_kafka(distribution);
         let deadline = Instant::now() + Duration::from_mins(2);
         while !Connection::open(self.address).is_ok_and(|mut connection| connection.has_broker()) {
@@ -141,7 +151,7 @@ impl Site {
     }
 
     /// Starts Apache Kafka, on a folder that is formatted for it first, and does not wait for it.
-    pub(crate) fn launch_kafka(&self, distribution: &Path) -> Process {
+    pub fn launch_kafka(&self, distribution: &Path) -> Process {
         let java = || {
             let mut command = Command::new("java");
             command.args([
@@ -177,15 +187,11 @@ impl Site {
         }
         let mut start = java();
         start.arg("kafka.Kafka").arg(&settings);
-        let child = start.spawn().expect("java starts");
-        Process {
-            broker: child.id(),
-            child,
-        }
+        Process::spawn(&mut start)
     }
 
     /// Where the broker's log of all its runs is.
-    pub(crate) fn log(&self) -> PathBuf {
+    pub fn log(&self) -> PathBuf {
         self.folder.join("broker.log")
     }
 
@@ -199,7 +205,7 @@ impl Site {
 }
 
 /// Addresses that nobody listens at.
-pub(crate) fn free_ports<const N: usize>() -> [SocketAddr; N] {
+pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
     let held = [(); N].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
     held.map(|listener| {
         listener
@@ -210,42 +216,97 @@ pub(crate) fn free_ports<const N: usize>() -> [SocketAddr; N] {
 
 /// A running broker, killed when dropped.
 #[derive(Debug)]
-pub(crate) struct Process {
+pub struct Process {
     /// The broker, or the wrapper in front of it.
     child: Child,
     /// The broker itself.
     broker: u32,
+    /// Lines of standard output. The mutex keeps `Process` shareable between threads.
+    output: Mutex<mpsc::Receiver<String>>,
+    /// From the ready line.
+    addresses: Vec<SocketAddr>,
 }
 
 impl Process {
+    /// Starts `seedlog dev` on free ports with further `arguments`, and waits until it is ready.
+    pub fn dev(data: &Path, arguments: &[&str], log: impl Into<Stdio>) -> Self {
+        let mut command = Command::new(paths::binary());
+        command.args(["dev", "--listen", "127.0.0.1:0", "--data"]);
+        command.arg(data).args(arguments);
+        let mut process = Self::spawn(command.stdout(Stdio::piped()).stderr(log));
+        assert!(process.ready(START_TIMEOUT), "no ready line: {command:?}");
+        process
+    }
+
+    /// Starts a command. [`Self::ready`] needs its standard output to be piped.
+    pub fn spawn(command: &mut Command) -> Self {
+        let child = command.stdin(Stdio::null()).spawn();
+        let mut child = child.unwrap_or_else(|e| panic!("cannot run {command:?}: {e}"));
+        let (sender, output) = mpsc::channel();
+        if let Some(stdout) = child.stdout.take() {
+            thread::spawn(move || {
+                let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+                lines.try_for_each(|line| sender.send(line))
+            });
+        }
+        Self {
+            broker: child.id(),
+            child,
+            output: Mutex::new(output),
+            addresses: Vec::new(),
+        }
+    }
+
+    /// The broker's process id.
+    pub fn pid(&self) -> u32 {
+        self.broker
+    }
+
+    /// The first address of the ready line.
+    pub fn address(&self) -> SocketAddr {
+        self.addresses[0]
+    }
+
+    /// All addresses of the ready line.
+    pub fn addresses(&self) -> &[SocketAddr] {
+        &self.addresses
+    }
+
     /// Whether it still runs.
-    pub(crate) fn alive(&mut self) -> bool {
+    pub fn alive(&mut self) -> bool {
         matches!(self.child.try_wait(), Ok(None))
     }
 
     /// Ends it as `kill -9` does: nothing in the process runs any more.
-    pub(crate) fn kill(mut self) {
+    pub fn kill(mut self) {
         signal(self.broker, Signal::KILL).expect("the broker ran until now");
         self.child.wait().expect("a killed child can be waited for");
     }
 
     /// Stops it as a frozen machine does (SIGSTOP): it keeps its connections and answers nothing.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         signal(self.broker, Signal::STOP).expect("the broker runs");
     }
 
     /// Lets it go on.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         signal(self.broker, Signal::CONT).expect("the broker is there");
     }
 
     /// Asks it to end (SIGTERM) and waits for that.
-    pub(crate) fn stop(mut self) -> ExitStatus {
+    pub fn stop(mut self) -> ExitStatus {
         signal(self.broker, Signal::TERM).expect("the broker ran until now");
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             match self.child.try_wait().expect("a child can be waited for") {
-                Some(status) => return status,
+                Some(status) => {
+                    let stray = self
+                        .output()
+                        .iter()
+                        .find(|line| !line.starts_with("ready "));
+                    assert_eq!(stray, None, "standard output is for the ready line alone");
+                    return status;
+                }
                 None => assert!(
                     Instant::now() < deadline,
                     "the broker did not end within a minute of SIGTERM"
@@ -256,18 +317,18 @@ impl Process {
     }
 
     /// Waits for its ready line, once.
-    pub(crate) fn ready(&mut self, patience: Duration) -> bool {
-        let stdout = self.child.stdout.take().expect("standard output is a pipe");
-        let (sender, receiver) = mpsc::channel();
-        // Reads to the end, so that the broker never waits for a reader.
-        thread::spawn(move || {
-            for line in BufReader::new(stdout).lines().map_while(Result::ok) {
-                if line.starts_with("ready ") {
-                    let _nobody_waits = sender.send(());
-                }
-            }
-        });
-        receiver.recv_timeout(patience).is_ok()
+    pub fn ready(&mut self, patience: Duration) -> bool {
+        let Ok(line) = self.output().recv_timeout(patience) else {
+            return false;
+        };
+        assert!(line.starts_with("ready "), "not a ready line: {line:?}");
+        let bootstrap = line.strip_prefix("ready bootstrap=").unwrap_or_default();
+        self.addresses = bootstrap.split(',').flat_map(str::parse).collect();
+        true
+    }
+
+    fn output(&mut self) -> &mpsc::Receiver<String> {
+        self.output.get_mut().expect("the mutex is never locked")
     }
 }
 

@@ -6,20 +6,20 @@ use serde_json::{Value, json};
 
 /// A record, as it is to be produced or as it was consumed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
-    pub(crate) partition: i32,
+pub struct Record {
+    pub partition: i32,
     /// Unknown before it is produced.
-    pub(crate) offset: Option<i64>,
+    pub offset: Option<i64>,
     /// Left to the client when absent.
-    pub(crate) timestamp: Option<i64>,
-    pub(crate) key: Option<String>,
-    pub(crate) value: Option<String>,
-    pub(crate) headers: Vec<(String, Option<String>)>,
+    pub timestamp: Option<i64>,
+    pub key: Option<String>,
+    pub value: Option<String>,
+    pub headers: Vec<(String, Option<String>)>,
 }
 
 impl Record {
     /// A record of a value alone.
-    pub(crate) fn of(partition: i32, value: &str) -> Self {
+    pub fn of(partition: i32, value: &str) -> Self {
         Self {
             partition,
             offset: None,
@@ -30,14 +30,14 @@ impl Record {
         }
     }
 
-    pub(crate) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         json!({
             "partition": self.partition, "timestamp": self.timestamp, "key": self.key, "value": self.value,
             "headers": self.headers,
         })
     }
 
-    pub(crate) fn from_json(json: &Value) -> Option<Self> {
+    pub fn from_json(json: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().map(ToOwned::to_owned);
         let header = |pair: &Value| Some((text(&pair[0])?, text(&pair[1])));
         Some(Self {
@@ -57,7 +57,7 @@ impl Record {
 
 /// Where a consumer starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Start {
+pub enum Start {
     Offset(i64),
     Time(i64),
     Beginning,
@@ -65,19 +65,19 @@ pub(crate) enum Start {
 
 /// What to consume.
 #[derive(Debug, Clone)]
-pub(crate) struct Consume<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) partition: i32,
-    pub(crate) start: Start,
-    pub(crate) count: usize,
+pub struct Consume<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub start: Start,
+    pub count: usize,
     /// The client's limit for an answer and for a partition in it.
-    pub(crate) fetch_bytes: Option<i32>,
-    pub(crate) patience_ms: u64,
+    pub fetch_bytes: Option<i32>,
+    pub patience_ms: u64,
 }
 
 impl<'a> Consume<'a> {
     /// A number of records from a place on, with the client's own limits and enough patience for a loaded machine.
-    pub(crate) fn of(topic: &'a str, partition: i32, start: Start, count: usize) -> Self {
+    pub fn of(topic: &'a str, partition: i32, start: Start, count: usize) -> Self {
         Self {
             topic,
             partition,
@@ -91,19 +91,19 @@ impl<'a> Consume<'a> {
 
 /// What to produce.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Produce<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) codec: &'a str,
-    pub(crate) acks: &'a str,
-    pub(crate) records: &'a [Record],
+pub struct Produce<'a> {
+    pub topic: &'a str,
+    pub codec: &'a str,
+    pub acks: &'a str,
+    pub records: &'a [Record],
 }
 
 /// What a client said instead of an answer.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub struct Failure {
     /// Kafka's error code, where the client tells it.
-    pub(crate) code: Option<i64>,
-    pub(crate) said: String,
+    pub code: Option<i64>,
+    pub said: String,
 }
 
 impl From<String> for Failure {
@@ -119,7 +119,7 @@ impl fmt::Display for Failure {
 }
 
 /// A client library or tool.
-pub(crate) trait Client: Send {
+pub trait Client: Send {
     /// What reports and topics call it.
     fn name(&self) -> &'static str;
     /// Whether an application can choose timestamps, and tell empty from null.
@@ -146,4 +146,4 @@ pub(crate) trait Client: Send {
 }
 
 /// The codecs of Kafka's record batches.
-pub(crate) const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];

@@ -12,14 +12,14 @@ use crate::raw::{Batch, Input};
 
 /// Record batches by partition, and requests by API key.
 #[derive(Debug, Default)]
-pub(crate) struct Record {
-    pub(crate) batches: BTreeMap<i32, Vec<Batch>>,
-    pub(crate) requests: BTreeMap<i16, u32>,
+pub struct Record {
+    pub batches: BTreeMap<i32, Vec<Batch>>,
+    pub requests: BTreeMap<i16, u32>,
 }
 
 /// A listening proxy; it ends with the process.
 #[derive(Debug)]
-pub(crate) struct Proxy {
+pub struct Proxy {
     address: SocketAddr,
     broker: Arc<OnceLock<SocketAddr>>,
     record: Arc<Mutex<Record>>,
@@ -27,7 +27,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Listens on a free port. Connections are refused until [`Self::lead_to`] is called.
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub fn listen() -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let proxy = Self {
             address: listener.local_addr()?,
@@ -45,19 +45,19 @@ impl Proxy {
     }
 
     /// Where clients connect.
-    pub(crate) fn address(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.address
     }
 
     /// Sets the broker behind the proxy, once.
-    pub(crate) fn lead_to(&self, broker: SocketAddr) {
+    pub fn lead_to(&self, broker: SocketAddr) {
         self.broker
             .set(broker)
             .expect("the proxy leads to one broker");
     }
 
     /// Hands out what was recorded since the last call.
-    pub(crate) fn take(&self) -> Record {
+    pub fn take(&self) -> Record {
         std::mem::take(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }

@@ -23,7 +23,7 @@ struct State {
 
 /// All links between the nodes; they end with the process.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Links {
+pub struct Links {
     state: Arc<State>,
 }
 
@@ -46,7 +46,7 @@ impl State {
 
 impl Links {
     /// Puts a proxy before a listener of a node, where the others reach it.
-    pub(crate) fn stand_before(&self, (node, listener): (usize, SocketAddr), at: SocketAddr) {
+    pub fn stand_before(&self, (node, listener): (usize, SocketAddr), at: SocketAddr) {
         let proxy = TcpListener::bind(at).expect("a free port");
         let state = Arc::clone(&self.state);
         thread::spawn(move || {
@@ -60,12 +60,12 @@ impl Links {
     }
 
     /// Cuts the way from one node to another.
-    pub(crate) fn cut(&self, way: Way) {
+    pub fn cut(&self, way: Way) {
         self.state.cuts().insert(way);
     }
 
     /// Makes all ways whole.
-    pub(crate) fn heal(&self) {
+    pub fn heal(&self) {
         self.state.cuts().clear();
         self.state.changed.notify_all();
     }

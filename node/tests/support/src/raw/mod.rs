@@ -1,39 +1,44 @@
 //! Kafka's protocol by hand, on one blocking socket: independent of the broker's own code, and of any client's.
+//! Only [`Connection::call`] uses the core's codec.
 
 mod batch;
 mod bytes;
+mod frames;
+mod shortcuts;
+mod typed;
 
 use std::{
     collections::BTreeMap,
-    io::{self, Read as _, Write as _},
+    io,
     net::{SocketAddr, TcpStream},
     time::Duration,
 };
 
 use self::bytes::count;
-pub(crate) use self::{
+pub use self::{
     batch::Batch,
     bytes::{Input, Output},
+    frames::{Reply, framed},
 };
 
 /// An answer for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Fetched {
-    pub(crate) error: i16,
-    pub(crate) high_watermark: i64,
-    pub(crate) log_start: i64,
-    pub(crate) records: Vec<u8>,
+pub struct Fetched {
+    pub error: i16,
+    pub high_watermark: i64,
+    pub log_start: i64,
+    pub records: Vec<u8>,
 }
 
 /// A connection that sends requests of versions without compact types.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub struct Connection {
     stream: TcpStream,
     correlation: i32,
 }
 
 impl Connection {
-    pub(crate) fn open(address: SocketAddr) -> io::Result<Self> {
+    pub fn open(address: SocketAddr) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, Duration::from_secs(5))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -44,13 +49,13 @@ impl Connection {
     }
 
     /// The port of this end.
-    pub(crate) fn port(&self) -> u16 {
+    pub fn port(&self) -> u16 {
         let address = self.stream.local_addr();
         address.expect("a connected socket has an address").port()
     }
 
     /// Sends a request and hands back its correlation id.
-    pub(crate) fn send(&mut self, api: i16, version: i16, body: &[u8]) -> io::Result<i32> {
+    pub fn send(&mut self, api: i16, version: i16, body: &[u8]) -> io::Result<i32> {
         self.correlation += 1;
         let mut frame = Output::default();
         frame
@@ -59,32 +64,16 @@ impl Connection {
             .i32(self.correlation)
             .text("raw");
         frame.bytes.extend(body);
-        let size = i32::try_from(frame.bytes.len())
-            .expect("a small request")
-            .to_be_bytes();
-        self.stream
-            .write_all(&[&size, frame.bytes.as_slice()].concat())?;
+        self.send_bytes(&framed(&frame.bytes))?;
         Ok(self.correlation)
     }
 
     /// Waits for the next answer: its correlation id and body.
-    pub(crate) fn receive(&mut self) -> io::Result<(i32, Vec<u8>)> {
-        let mut head = [0; 8];
-        self.stream.read_exact(&mut head)?;
-        let (size, correlation) = head.split_at(4);
-        let size = u32::from_be_bytes(size.try_into().expect("four bytes"));
-        let mut body = vec![
-            0;
-            usize::try_from(size)
-                .expect("a size")
-                .checked_sub(4)
-                .expect("room for the id")
-        ];
-        self.stream.read_exact(&mut body)?;
-        Ok((
-            i32::from_be_bytes(correlation.try_into().expect("four bytes")),
-            body,
-        ))
+    pub fn receive(&mut self) -> io::Result<(i32, Vec<u8>)> {
+        let mut body = self.read_frame()?;
+        let correlation = Input::of(&body).i32();
+        body.drain(..4);
+        Ok((correlation, body))
     }
 
     fn ask(&mut self, api: i16, version: i16, body: &Output) -> io::Result<Vec<u8>> {
@@ -95,18 +84,18 @@ impl Connection {
     }
 
     /// Whether the broker knows itself yet.
-    pub(crate) fn has_broker(&mut self) -> bool {
+    pub fn has_broker(&mut self) -> bool {
         self.brokers().is_ok_and(|count| count > 0)
     }
 
     /// How many brokers that serve it knows.
-    pub(crate) fn brokers(&mut self) -> io::Result<usize> {
+    pub fn brokers(&mut self) -> io::Result<usize> {
         let answer = self.ask(3, 1, Output::default().i32(0))?;
         Ok(usize::try_from(Input::of(&answer).i32()).unwrap_or(0))
     }
 
     /// The names of all topics.
-    pub(crate) fn topics(&mut self) -> io::Result<Vec<String>> {
+    pub fn topics(&mut self) -> io::Result<Vec<String>> {
         let answer = self.ask(3, 1, Output::default().i32(-1))?;
         let mut input = Input::of(&answer);
         for _broker in 0..input.i32() {
@@ -130,7 +119,7 @@ impl Connection {
     }
 
     /// Waits until there is something to read, the end of the connection included.
-    pub(crate) fn wait(&self, patience: Duration) -> io::Result<bool> {
+    pub fn wait(&self, patience: Duration) -> io::Result<bool> {
         self.stream.set_read_timeout(Some(patience))?;
         let peeked = self.stream.peek(&mut [0]);
         self.stream
@@ -150,7 +139,7 @@ impl Connection {
     }
 
     /// Asks where the partitions of a topic are; nothing is known of one that does not answer in time.
-    pub(crate) fn places(&mut self, topic: &str, patience: Duration) -> io::Result<Places> {
+    pub fn places(&mut self, topic: &str, patience: Duration) -> io::Result<Places> {
         let sent = self.send(3, 1, &Output::default().i32(1).text(topic).bytes)?;
         if !self.wait(patience)? {
             return Err(io::ErrorKind::TimedOut.into());
@@ -161,7 +150,7 @@ impl Connection {
     }
 
     /// Creates a topic; the answer is Kafka's error code.
-    pub(crate) fn create_topic(
+    pub fn create_topic(
         &mut self,
         topic: &str,
         partitions: i32,
@@ -171,7 +160,7 @@ impl Connection {
     }
 
     /// Creates a topic of so many partitions and replicas.
-    pub(crate) fn create_replicated(
+    pub fn create_replicated(
         &mut self,
         topic: &str,
         (partitions, replicas): (i32, i16),
@@ -191,7 +180,7 @@ impl Connection {
     }
 
     /// Deletes a topic; the answer is Kafka's error code.
-    pub(crate) fn delete_topic(&mut self, topic: &str) -> io::Result<i16> {
+    pub fn delete_topic(&mut self, topic: &str) -> io::Result<i16> {
         let answer = self.ask(20, 1, Output::default().i32(1).text(topic).i32(30_000))?;
         let mut input = Input::of(&answer);
         let (_throttle, _topics, _name) = (input.i32(), input.i32(), input.text());
@@ -199,7 +188,7 @@ impl Connection {
     }
 
     /// Sends batches to partitions of a topic, and does not wait.
-    pub(crate) fn send_produce(
+    pub fn send_produce(
         &mut self,
         topic: &str,
         acks: i16,
@@ -222,7 +211,7 @@ impl Connection {
     }
 
     /// Sends batches and waits: for each partition its error code and base offset.
-    pub(crate) fn produce(
+    pub fn produce(
         &mut self,
         topic: &str,
         acks: i16,
@@ -235,7 +224,7 @@ impl Connection {
     }
 
     /// Fetches from one partition, without a session.
-    pub(crate) fn fetch(
+    pub fn fetch(
         &mut self,
         topic: &str,
         partition: i32,
@@ -280,12 +269,7 @@ impl Connection {
     }
 
     /// All batches of a partition from an offset to its high watermark.
-    pub(crate) fn read_all(
-        &mut self,
-        topic: &str,
-        partition: i32,
-        from: i64,
-    ) -> io::Result<Vec<Batch>> {
+    pub fn read_all(&mut self, topic: &str, partition: i32, from: i64) -> io::Result<Vec<Batch>> {
         let mut batches: Vec<Batch> = Vec::new();
         let mut next = from;
         loop {
@@ -308,7 +292,7 @@ impl Connection {
     }
 
     /// Asks for the offset at a time: error code, timestamp and offset.
-    pub(crate) fn offset_at(
+    pub fn offset_at(
         &mut self,
         topic: &str,
         partition: i32,
@@ -329,7 +313,7 @@ impl Connection {
     }
 
     /// Deletes the records below an offset; the answer is the new start and Kafka's error code.
-    pub(crate) fn delete_records(
+    pub fn delete_records(
         &mut self,
         topic: &str,
         partition: i32,
@@ -355,14 +339,14 @@ const FETCH_BYTES: i32 = 32 << 20;
 
 /// What a broker said about a produced batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Produced {
-    pub(crate) partition: i32,
-    pub(crate) error: i16,
-    pub(crate) base_offset: i64,
+pub struct Produced {
+    pub partition: i32,
+    pub error: i16,
+    pub base_offset: i64,
 }
 
 /// Reads the body of an answer to [`Connection::send_produce`].
-pub(crate) fn produced(body: &[u8]) -> Vec<Produced> {
+pub fn produced(body: &[u8]) -> Vec<Produced> {
     let mut input = Input::of(body);
     let mut out = Vec::new();
     for _topic in 0..input.i32() {
@@ -381,19 +365,19 @@ pub(crate) fn produced(body: &[u8]) -> Vec<Produced> {
 
 /// Where the partitions of a topic are, as one broker knows it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Places {
+pub struct Places {
     /// The ports of the brokers that are up.
-    pub(crate) brokers: BTreeMap<i32, u16>,
-    pub(crate) partitions: BTreeMap<i32, Place>,
+    pub brokers: BTreeMap<i32, u16>,
+    pub partitions: BTreeMap<i32, Place>,
 }
 
 /// Where one partition is.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Place {
+pub struct Place {
     /// Its leader, if it has one.
-    pub(crate) leader: Option<i32>,
-    pub(crate) replicas: Vec<i32>,
-    pub(crate) in_sync: Vec<i32>,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    pub in_sync: Vec<i32>,
 }
 
 impl Places {

@@ -14,7 +14,7 @@ use crate::client::{Client, Consume, Failure, Produce, Record, Start};
 
 /// A running program.
 #[derive(Debug)]
-pub(crate) struct Program {
+pub struct Program {
     name: &'static str,
     bootstrap: String,
     child: Child,
@@ -24,8 +24,8 @@ pub(crate) struct Program {
 
 impl Program {
     /// Starts all programs; what they print for people goes to files in `logs`.
-    pub(crate) fn all(tools: &Path, bootstrap: &str, logs: &Path) -> Vec<Self> {
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
+    pub fn all(tools: &Path, bootstrap: &str, logs: &Path) -> Vec<Self> {
+        let sources = crate::paths::workspace().join("node/tests/clients");
         let python = |program: &str| {
             let mut command = Command::new(tools.join("python/bin/python"));
             command

@@ -14,7 +14,7 @@ use seedlog::{
     shard::{Exit, Stop},
 };
 
-use crate::toy::{APPEND, APPEND_DURABLY, Client, ECHO, FAIL, Toy};
+use super::toy::{APPEND, APPEND_DURABLY, Client, ECHO, FAIL, Toy};
 
 /// A toy in a process of its own.
 struct Process {
@@ -29,7 +29,7 @@ impl Process {
             .args([
                 "--ignored",
                 "--exact",
-                "signals::toy_process",
+                "driver::signals::toy_process",
                 "--nocapture",
             ])
             .env("TOY_DIR", dir)

@@ -2,27 +2,27 @@
 
 /// A body under construction.
 #[derive(Debug, Default)]
-pub(crate) struct Output {
-    pub(crate) bytes: Vec<u8>,
+pub struct Output {
+    pub bytes: Vec<u8>,
 }
 
 impl Output {
-    pub(crate) fn i16(&mut self, value: i16) -> &mut Self {
+    pub fn i16(&mut self, value: i16) -> &mut Self {
         self.bytes.extend(value.to_be_bytes());
         self
     }
 
-    pub(crate) fn i32(&mut self, value: i32) -> &mut Self {
+    pub fn i32(&mut self, value: i32) -> &mut Self {
         self.bytes.extend(value.to_be_bytes());
         self
     }
 
-    pub(crate) fn i64(&mut self, value: i64) -> &mut Self {
+    pub fn i64(&mut self, value: i64) -> &mut Self {
         self.bytes.extend(value.to_be_bytes());
         self
     }
 
-    pub(crate) fn text(&mut self, text: &str) -> &mut Self {
+    pub fn text(&mut self, text: &str) -> &mut Self {
         self.i16(i16::try_from(text.len()).expect("a short text"));
         self.bytes.extend(text.as_bytes());
         self
@@ -41,16 +41,16 @@ impl Output {
 
 /// A body being read; one that is too short fails the test.
 #[derive(Debug)]
-pub(crate) struct Input<'a> {
+pub struct Input<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Input<'a> {
-    pub(crate) fn of(rest: &'a [u8]) -> Self {
+    pub fn of(rest: &'a [u8]) -> Self {
         Self { rest }
     }
 
-    pub(crate) fn take(&mut self, size: usize) -> &'a [u8] {
+    pub fn take(&mut self, size: usize) -> &'a [u8] {
         let (taken, rest) = self
             .rest
             .split_at_checked(size)
@@ -63,25 +63,25 @@ impl<'a> Input<'a> {
         self.take(N).try_into().expect("as many bytes as asked for")
     }
 
-    pub(crate) fn i16(&mut self) -> i16 {
+    pub fn i16(&mut self) -> i16 {
         i16::from_be_bytes(self.array())
     }
 
-    pub(crate) fn i32(&mut self) -> i32 {
+    pub fn i32(&mut self) -> i32 {
         i32::from_be_bytes(self.array())
     }
 
-    pub(crate) fn i64(&mut self) -> i64 {
+    pub fn i64(&mut self) -> i64 {
         i64::from_be_bytes(self.array())
     }
 
-    pub(crate) fn text(&mut self) -> Option<String> {
+    pub fn text(&mut self) -> Option<String> {
         let size = usize::try_from(self.i16()).ok()?;
         Some(String::from_utf8(self.take(size).to_vec()).expect("names are UTF-8"))
     }
 
     /// A variable-length integer without a sign.
-    pub(crate) fn uvarint(&mut self) -> u64 {
+    pub fn uvarint(&mut self) -> u64 {
         let mut value = 0;
         for shift in (0..).step_by(7) {
             let [byte] = self.array::<1>();

@@ -1,20 +1,17 @@
 //! What tests need and `cargo` cannot bring: the scripts in `.ci` install it below `target/`.
 
 use std::{
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::{Command, Stdio},
 };
 
+use crate::paths;
+
 /// Runs one of the scripts and hands back the folder that it filled.
-pub(crate) fn install(script: &str, folder: &str) -> PathBuf {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
-        .parent()
-        .expect("a folder below target/");
-    let script = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("../.ci")
-        .join(script);
+pub fn install(script: &str, folder: &str) -> PathBuf {
+    let script = paths::workspace().join(".ci").join(script);
     let output = Command::new(&script)
-        .arg(target.join(folder))
+        .arg(paths::target().join(folder))
         .stderr(Stdio::inherit())
         .output();
     let output = output.unwrap_or_else(|e| panic!("{} does not start: {e}", script.display()));

@@ -9,7 +9,7 @@ use std::{
 use seedlog::shard::{Exit, Limits};
 use seedlog_core::protocol::FrameLimits;
 
-use crate::toy::{
+use super::toy::{
     self, APPEND, APPEND_DURABLY, CLOSE, Client, ECHO, FILES_MADE, LATER, MAKE_FILES, READ_OFTEN,
     READS_DONE, STALL, SYNCS, Server, TRUNCATE, ZEROS, frame,
 };

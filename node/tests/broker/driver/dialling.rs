@@ -2,7 +2,7 @@
 
 use std::{io::Read, net::TcpListener};
 
-use crate::toy::{ANSWER_BYTES_MAX, APPEND, CLOSE, Client, DIAL, ECHO, Server, ZEROS, frame};
+use super::toy::{ANSWER_BYTES_MAX, APPEND, CLOSE, Client, DIAL, ECHO, Server, ZEROS, frame};
 
 fn ask_over(client: &mut Client, port: u16, command: u8, argument: &[u8]) -> Vec<u8> {
     let question = [&port.to_be_bytes()[..], &frame(command, argument)[4..]].concat();

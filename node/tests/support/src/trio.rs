@@ -15,8 +15,8 @@ use crate::{
     raw::{Connection, Place, Places},
 };
 
-pub(crate) const TOPIC: &str = "load";
-pub(crate) const PARTITIONS: i32 = 3;
+pub const TOPIC: &str = "load";
+pub const PARTITIONS: i32 = 3;
 
 /// A node, running or not.
 #[derive(Debug)]
@@ -27,18 +27,18 @@ struct Node {
 
 /// Three nodes; their ids are 1, 2 and 3.
 #[derive(Debug)]
-pub(crate) struct Trio {
+pub struct Trio {
     nodes: Vec<Node>,
     /// The topics that were made, with their numbers of partitions.
     topics: Vec<(String, i32)>,
 }
 
 /// Where clients find the nodes, by id from 1 on.
-pub(crate) type Addresses = Vec<SocketAddr>;
+pub type Addresses = Vec<SocketAddr>;
 
 impl Trio {
     /// Sets the nodes up, with proxies between them if there are any, and does not start them.
-    pub(crate) fn new(folder: &Path, session_timeout_ms: u64, links: Option<&Links>) -> Self {
+    pub fn new(folder: &Path, session_timeout_ms: u64, links: Option<&Links>) -> Self {
         // Six for proxies: whatever is bound to just any free port could take that of a node.
         let ports: [SocketAddr; 15] = free_ports();
         let own = |id: usize, listener: usize| ports[3 * (id - 1) + listener];
@@ -82,14 +82,14 @@ impl Trio {
     }
 
     /// Starts all nodes and makes the topic.
-    pub(crate) fn begin(&mut self) {
+    pub fn begin(&mut self) {
         self.start(&[1, 2, 3]);
         // Small segments, so that failures also meet rolls.
         self.create(TOPIC, PARTITIONS, &[("segment.bytes", "1048576")]);
     }
 
     /// Makes a topic of three replicas, and waits until all are in sync.
-    pub(crate) fn create(&mut self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
+    pub fn create(&mut self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let mut connection = Connection::open(self.addresses()[0]).expect("a ready broker accepts");
         let error = connection
             .create_replicated(topic, (partitions, 3), configs)
@@ -99,13 +99,13 @@ impl Trio {
         self.await_in_sync();
     }
 
-    pub(crate) fn addresses(&self) -> Addresses {
+    pub fn addresses(&self) -> Addresses {
         let nodes = self.nodes.iter();
         nodes.map(|node| node.site.address()).collect()
     }
 
     /// Starts nodes together, and waits until each is ready.
-    pub(crate) fn start(&mut self, ids: &[usize]) {
+    pub fn start(&mut self, ids: &[usize]) {
         for id in ids {
             let node = &mut self.nodes[id - 1];
             assert!(node.process.is_none(), "node {id} runs already");
@@ -128,7 +128,7 @@ impl Trio {
     }
 
     /// Ends nodes as `kill -9` does.
-    pub(crate) fn kill(&mut self, ids: &[usize]) {
+    pub fn kill(&mut self, ids: &[usize]) {
         for id in ids {
             let process = self.nodes[id - 1].process.take();
             process.expect("the node runs").kill();
@@ -136,27 +136,27 @@ impl Trio {
     }
 
     /// Asks a node to end, and waits for it.
-    pub(crate) fn stop(&mut self, id: usize) -> ExitStatus {
+    pub fn stop(&mut self, id: usize) -> ExitStatus {
         let process = self.nodes[id - 1].process.take();
         process.expect("the node runs").stop()
     }
 
-    pub(crate) fn pause(&self, id: usize) {
+    pub fn pause(&self, id: usize) {
         self.process(id).pause();
     }
 
-    pub(crate) fn resume(&self, id: usize) {
+    pub fn resume(&self, id: usize) {
         self.process(id).resume();
     }
 
     /// Where the partitions are, as the first node that answers knows it.
-    pub(crate) fn places(&self) -> Option<Places> {
+    pub fn places(&self) -> Option<Places> {
         let mut addresses = self.addresses().into_iter();
         addresses.find_map(|address| places_at(address).ok())
     }
 
     /// A partition's leader, once all that answer agree on it.
-    pub(crate) fn leader(&self, partition: i32) -> usize {
+    pub fn leader(&self, partition: i32) -> usize {
         self.wait_for("a leader", || {
             let place = self.places()?.partitions.get(&partition)?.clone();
             usize::try_from(place.leader?).ok()
@@ -164,7 +164,7 @@ impl Trio {
     }
 
     /// Waits until every replica of every partition is in sync, as every running node knows it.
-    pub(crate) fn await_in_sync(&self) {
+    pub fn await_in_sync(&self) {
         let whole = |place: &Place| place.leader.is_some() && place.in_sync.len() == 3;
         self.wait_for("all replicas to be in sync", || {
             let running = self.nodes.iter().filter(|node| node.process.is_some());
@@ -182,7 +182,7 @@ impl Trio {
     }
 
     /// Looks again and again until something is there.
-    pub(crate) fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    pub fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {
             if let Some(found) = look() {
@@ -199,7 +199,7 @@ impl Trio {
     }
 
     /// The bytes of a partition's log on a node, of all its segments.
-    pub(crate) fn log_bytes(&self, id: usize, partition: i32) -> Vec<u8> {
+    pub fn log_bytes(&self, id: usize, partition: i32) -> Vec<u8> {
         let folder = self.nodes[id - 1].site.partition(TOPIC, partition);
         let mut segments: Vec<_> = fs::read_dir(&folder)
             .expect("the partition has a folder")
@@ -213,12 +213,12 @@ impl Trio {
 }
 
 /// Asks one node where the partitions of the load are.
-pub(crate) fn places_at(address: SocketAddr) -> std::io::Result<Places> {
+pub fn places_at(address: SocketAddr) -> std::io::Result<Places> {
     places_of(TOPIC, address)
 }
 
 /// Asks one node where the partitions of a topic are.
-pub(crate) fn places_of(topic: &str, address: SocketAddr) -> std::io::Result<Places> {
+pub fn places_of(topic: &str, address: SocketAddr) -> std::io::Result<Places> {
     debug_assert_eq!(address.ip(), Ipv4Addr::LOCALHOST);
     Connection::open(address)?.places(topic, Duration::from_millis(500))
 }

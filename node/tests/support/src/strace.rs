@@ -1,19 +1,33 @@
 //! What a process asked of the kernel, from the output of `strace -f -ttt -yy -xx -o FILE`.
 
-use std::{collections::HashMap, path::PathBuf};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+};
+
+use crate::broker::{Process, Site};
+
+/// Starts a broker under strace, which writes the calls that match `filter` to `output`. Panics if strace is missing.
+pub fn start(site: &Site, filter: &str, output: &Path) -> Process {
+    let output = output.to_str().expect("a path in UTF-8");
+    // Whole strings in hexadecimal; descriptors with their file or socket.
+    site.start_under(&[
+        "strace", "-f", "-ttt", "-yy", "-xx", "-s", "100000", "-e", filter, "-o", output,
+    ])
+}
 
 /// One system call. `start` and `end` are places in the trace: strace writes them in the order in which it saw them.
 #[derive(Debug)]
-pub(crate) struct Call {
-    pub(crate) start: usize,
-    pub(crate) end: usize,
-    pub(crate) name: String,
+pub struct Call {
+    pub start: usize,
+    pub end: usize,
+    pub name: String,
     arguments: String,
     result: String,
 }
 
 /// Reads a trace; calls that were cut by others are put together, and those that never ended are left out.
-pub(crate) fn read(trace: &str) -> Vec<Call> {
+pub fn read(trace: &str) -> Vec<Call> {
     let mut begun: HashMap<&str, (usize, String)> = HashMap::new();
     let mut calls = Vec::new();
     for (place, line) in trace.lines().enumerate() {
@@ -62,23 +76,23 @@ fn call(start: usize, end: usize, text: &str) -> Option<Call> {
 
 impl Call {
     /// What the kernel answered; negative for errors.
-    pub(crate) fn result(&self) -> i64 {
+    pub fn result(&self) -> i64 {
         let digits = self.result.split(['<', ' ']).next().unwrap_or_default();
         digits.parse().unwrap_or(-1)
     }
 
     /// The file behind the first argument, if that is an open file.
-    pub(crate) fn file(&self) -> Option<PathBuf> {
+    pub fn file(&self) -> Option<PathBuf> {
         path(&annotation(&self.arguments)?)
     }
 
     /// The file that the call opened.
-    pub(crate) fn opened(&self) -> Option<PathBuf> {
+    pub fn opened(&self) -> Option<PathBuf> {
         path(&annotation(&self.result)?)
     }
 
     /// The socket behind the first argument, as `LOCAL->PEER`.
-    pub(crate) fn socket(&self) -> Option<String> {
+    pub fn socket(&self) -> Option<String> {
         Some(
             annotation(&self.arguments)?
                 .strip_prefix("TCP:[")?
@@ -87,13 +101,18 @@ impl Call {
         )
     }
 
+    /// Whether the first argument is an eventfd.
+    pub fn is_on_eventfd(&self) -> bool {
+        annotation(&self.arguments).is_some_and(|target| target.contains("eventfd"))
+    }
+
     /// Whether the arguments name a flag.
-    pub(crate) fn has(&self, flag: &str) -> bool {
+    pub fn has(&self, flag: &str) -> bool {
         self.arguments.contains(flag)
     }
 
     /// The bytes of all quoted arguments, one after the other, as far as the kernel took them.
-    pub(crate) fn bytes(&self) -> Vec<u8> {
+    pub fn bytes(&self) -> Vec<u8> {
         let mut quoted = self
             .arguments
             .split('"')
@@ -106,7 +125,7 @@ impl Call {
     }
 
     /// The bytes of the first quoted argument as a path.
-    pub(crate) fn first_path(&self) -> Option<PathBuf> {
+    pub fn first_path(&self) -> Option<PathBuf> {
         let quoted = self.arguments.split('"').nth(1)?;
         Some(PathBuf::from(String::from_utf8(unhex(quoted)).ok()?))
     }

@@ -1,0 +1,14 @@
+//! Support for the tests in `node/tests`. It is a library so that it is compiled once, not into each test binary.
+
+#![expect(missing_docs, reason = "internal to the tests, not an API")]
+
+pub mod broker;
+pub mod client;
+pub mod links;
+pub mod paths;
+pub mod program;
+pub mod proxy;
+pub mod raw;
+pub mod strace;
+pub mod tools;
+pub mod trio;

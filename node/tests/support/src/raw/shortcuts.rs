@@ -1,0 +1,68 @@
+//! Common steps on partition 0 of a topic. Each panics on a Kafka error code.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::SocketAddr,
+    thread,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use super::{Batch, Connection, Input, Output};
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+impl Connection {
+    /// Connects to a broker that is ready.
+    pub fn to(address: SocketAddr) -> Self {
+        Self::open(address).expect("a ready broker accepts connections")
+    }
+
+    /// Auto-creates a topic and waits until it has a leader.
+    pub fn await_topic(&mut self, topic: &str) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let metadata = self.places(topic, TIMEOUT).expect("a Metadata response");
+            if metadata
+                .partitions
+                .get(&0)
+                .is_some_and(|partition| partition.leader.is_some())
+            {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{topic} has no leader");
+            thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// Sets a cluster-wide broker config with IncrementalAlterConfigs.
+    pub fn configure_brokers(&mut self, key: &str, value: &str) {
+        const BROKER: u8 = 4;
+        const SET: u8 = 0;
+        let mut body = Output::default();
+        body.i32(1).bytes.push(BROKER);
+        body.text("").i32(1).text(key).bytes.push(SET);
+        body.text(value).bytes.push(0);
+        let response = self.ask(44, 0, &body).expect("a response");
+        let mut input = Input::of(&response);
+        let (_throttle, _resources) = (input.i32(), input.i32());
+        assert_eq!(input.i16(), 0, "{key}={value}");
+    }
+
+    /// Produces one record with acks=1 and returns its offset.
+    pub fn append(&mut self, topic: &str, value: &[u8]) -> io::Result<i64> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.expect("the clock is past 1970").as_millis();
+        let batch = Batch::of(&[value.to_vec()], now.try_into().expect("a timestamp"));
+        let produced = self.produce(topic, 1, &[(0, batch.bytes)])?[0];
+        assert_eq!(produced.error, 0, "the batch was rejected");
+        Ok(produced.base_offset)
+    }
+
+    /// Reads every record's value by offset, and verifies the CRCs.
+    pub fn values(&mut self, topic: &str) -> BTreeMap<i64, Vec<u8>> {
+        let batches = self.read_all(topic, 0, 0).expect("Fetch responses");
+        let records = |batch: &Batch| (batch.base_offset()..).zip(batch.values());
+        batches.iter().flat_map(records).collect()
+    }
+}

@@ -1,0 +1,108 @@
+//! The exact system calls between a write and its response, for one client with one request in flight.
+
+use std::{fs, thread, time::Duration};
+
+use seedlog_test_support::{
+    broker::{FlushPolicy, Site},
+    paths::temp_dir,
+    raw::Connection,
+    strace,
+};
+
+const FILTER: &str =
+    "trace=pwritev,pwrite64,pwritev2,fdatasync,fsync,sendmsg,sendto,write,writev,futex";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Call {
+    /// A write to the topic's log.
+    Write,
+    /// An fsync of the topic's log.
+    Flush,
+    /// A write to a socket.
+    Response,
+    /// A thread woke another, or waited to be woken.
+    HandOff,
+}
+
+fn classify(call: &strace::Call) -> Option<Call> {
+    let is_log = call
+        .file()
+        .is_some_and(|file| file.ends_with("traced-0/00000000000000000000.log"));
+    match call.name.as_str() {
+        "pwritev" | "pwrite64" | "pwritev2" if is_log => Some(Call::Write),
+        "fdatasync" | "fsync" if is_log => Some(Call::Flush),
+        "sendmsg" | "sendto" | "write" | "writev" if call.socket().is_some() => {
+            Some(Call::Response)
+        }
+        "futex" => Some(Call::HandOff),
+        "write" if call.is_on_eventfd() => Some(Call::HandOff),
+        _ => None,
+    }
+}
+
+/// Produces records one at a time and returns the calls after the warm-up, in order of completion.
+fn produce_traced(policy: FlushPolicy, records: usize) -> Vec<Call> {
+    let dir = temp_dir();
+    let site = Site::standalone(dir.path(), policy.setting());
+    let output = dir.path().join("trace");
+    let broker = strace::start(&site, FILTER, &output);
+    let mut client = Connection::to(broker.address());
+    client.await_topic("traced");
+    for _ in 0..WARM_UP + records {
+        client.append("traced", b"value").expect("a response");
+        // Separates the work that follows a response from the next request.
+        thread::sleep(Duration::from_millis(20));
+    }
+    assert!(broker.stop().success());
+    let mut trace = strace::read(&fs::read_to_string(&output).expect("strace wrote its output"));
+    trace.sort_by_key(|call| call.end);
+    let calls: Vec<Call> = trace.iter().filter_map(classify).collect();
+    let mut writes = (0..calls.len()).filter(|&index| calls[index] == Call::Write);
+    let first = writes.nth(WARM_UP).expect("the log was written to");
+    calls[first..].to_vec()
+}
+
+/// The first record of a leader epoch also writes the epoch checkpoint.
+const WARM_UP: usize = 2;
+
+pub(crate) fn every_durable_response_follows_an_fsync() {
+    let calls = produce_traced(FlushPolicy::Durable, 20);
+    let mut responses = 0;
+    let mut written = false;
+    let mut flushed = true;
+    for call in calls {
+        match call {
+            Call::Write => (written, flushed) = (true, false),
+            Call::Flush => flushed = true,
+            Call::Response if written => {
+                assert!(
+                    flushed,
+                    "response {responses} left before its bytes were flushed"
+                );
+                responses += 1;
+                written = false;
+            }
+            Call::Response | Call::HandOff => {}
+        }
+    }
+    assert_eq!(responses, 20);
+}
+
+pub(crate) fn replicated_response_needs_no_fsync_and_no_other_thread() {
+    let calls = produce_traced(FlushPolicy::Replicated, 20);
+    let mut responses = 0;
+    let mut since_write: Option<Vec<Call>> = None;
+    for call in calls {
+        match (call, &mut since_write) {
+            (Call::Write, between) => *between = Some(Vec::new()),
+            (Call::Response, Some(between)) => {
+                assert_eq!(*between, [], "between the write and response {responses}");
+                responses += 1;
+                since_write = None;
+            }
+            (other, Some(between)) => between.push(other),
+            (_, None) => {}
+        }
+    }
+    assert_eq!(responses, 20);
+}
