@@ -5,7 +5,7 @@
 /// The pages that have Rust examples; others are only text.
 #[cfg(doctest)]
 pub mod pages {
-    #[doc = include_str!("src/architecture/boundary.md")]
+    #[doc = include_str!("src/internals/boundary.md")]
     pub struct Boundary;
 
     #[doc = include_str!("src/reference/settings.md")]
