@@ -98,6 +98,7 @@ impl Broker {
                         frontend.on_reply(services, to, reply);
                     });
                 }
+                ClusterEvent::ProducerIds(_) => {}
                 ClusterEvent::Closed => self.on_metadata_closed(),
                 ClusterEvent::Told(event) => self.tell(event),
                 ClusterEvent::Fatal(message) => {

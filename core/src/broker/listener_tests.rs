@@ -288,7 +288,8 @@ fn register(host: &mut Host, listener: &str) -> i64 {
         .with_host(text("elsewhere"))
         .with_port(9_094);
     let features = [
-        (METADATA_VERSION, 1, 1),
+        (METADATA_VERSION, 1, 2),
+        ("group.version", 0, 1),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];
     let feature = |(name, min, max)| {

@@ -148,6 +148,7 @@ fn register(host: &mut Host) -> i64 {
     let newest = i16::try_from(METADATA_VERSION_MAX).unwrap();
     let features = [
         (METADATA_VERSION, 1, newest),
+        ("group.version", 0, 1),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];
     let registration = BrokerRegistrationRequestData {

@@ -1,16 +1,19 @@
 //! What this node asks the active controller, and what comes of the answers.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{
     Asker, Cluster, ClusterEvent, ErrandId, OWN_MS, Purpose, ReplyTo, controller_wire, envelopes,
 };
 use crate::{
-    controller::{ControllerReply, ControllerRequest, Ticket, refusal},
+    controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, Ticket, refusal},
+    forwarding,
     ids::NodeId,
     peer::{self, CallError},
     planted::Planted,
-    protocol::ErrorCode,
+    protocol::{ErrorCode, ResponseBody, messages::AllocateProducerIdsRequestData},
     time::{Instant, Now},
 };
 
@@ -63,6 +66,26 @@ impl Cluster {
         }
     }
 
+    /// Requests a block of producer ids, unless a request is in flight; [`ClusterEvent::ProducerIds`] follows.
+    pub(crate) fn allocate_producer_ids(&mut self, now: Now) {
+        if self
+            .errands
+            .has(|purpose| matches!(purpose, Purpose::ProducerIds))
+        {
+            return;
+        }
+        let request = AllocateProducerIdsRequestData::default()
+            .with_broker_id(self.node_id.0)
+            .with_broker_epoch(self.broker_epoch().unwrap_or(-1));
+        let request = AnyRequest::AllocateProducerIds(request);
+        self.errands.add(
+            now.instant,
+            request,
+            Purpose::ProducerIds,
+            self.registration_patience_ms(),
+        );
+    }
+
     /// Returns whether there is anybody to ask. A node that was elected and has not read all that is committed yet decides
     /// nothing.
     pub(super) fn knows_controller(&self) -> bool {
@@ -91,20 +114,22 @@ impl Cluster {
         };
         if leads_here {
             let request = request.clone();
-            if let ControllerRequest::DescribeQuorum(request, version) = &request {
+            if let AnyRequest::Public(ControllerRequest::DescribeQuorum(request, version)) =
+                &request
+            {
                 let described = self.describe_quorum(now, request, *version);
                 let reply = ControllerReply::DescribeQuorum(described);
                 if refusal::is_of_no_controller(&reply) {
                     self.errands.rest(now.instant, id);
                 } else {
-                    self.conclude(now, id, reply);
+                    self.conclude(now, id, reply.into());
                 }
                 return true;
             }
             let ticket = self.ticket();
             self.errands.asked_here(id, ticket);
             self.askers.insert(ticket, Asker::Errand(id));
-            self.controller.handle(now.instant, ticket, request);
+            self.decide_here(now, ticket, request);
             return true;
         }
         let written = match self.errands.client(id) {
@@ -141,6 +166,9 @@ impl Cluster {
         id: ErrandId,
         outcome: Result<Bytes, CallError>,
     ) {
+        if self.features.on_response(id, &outcome) {
+            return;
+        }
         let Some(request) = self.errands.request(id) else {
             return;
         };
@@ -151,7 +179,10 @@ impl Cluster {
                 controller_wire::decode(request, body).ok()
             }
         });
-        let decision = reply.filter(|reply| !refusal::is_of_no_controller(reply));
+        let decision = reply.filter(|reply| match reply {
+            AnyReply::Public(reply) => !refusal::is_of_no_controller(reply),
+            AnyReply::Response(body) => !forwarding::says_not_controller(body),
+        });
         self.errands.note_decision(id, node, decision.is_some());
         match decision {
             Some(reply) => self.conclude(now, id, reply),
@@ -160,13 +191,13 @@ impl Cluster {
     }
 
     /// Hands the controller's decision to whoever wants it.
-    fn conclude(&mut self, now: Now, id: ErrandId, reply: ControllerReply) {
+    fn conclude(&mut self, now: Now, id: ErrandId, reply: AnyReply) {
         let Some((_, purpose)) = self.errands.finish(id) else {
             return;
         };
         match (purpose, reply) {
             (Purpose::Client(to), reply) => self.events.push_back(ClusterEvent::Reply(to, reply)),
-            (Purpose::Registration, ControllerReply::RegisterBroker(reply)) => {
+            (Purpose::Registration, AnyReply::Public(ControllerReply::RegisterBroker(reply))) => {
                 let Some(registration) = &mut self.registration else {
                     return;
                 };
@@ -176,16 +207,22 @@ impl Cluster {
                     Err(message) => self.events.push_back(ClusterEvent::Fatal(message)),
                 }
             }
-            (Purpose::Heartbeat, ControllerReply::BrokerHeartbeat(reply)) => {
+            (Purpose::Heartbeat, AnyReply::Public(ControllerReply::BrokerHeartbeat(reply))) => {
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.on_heartbeat(&reply)) {
                     self.events.push_back(ClusterEvent::MayStop);
                 }
             }
-            (Purpose::InSyncSets(number), ControllerReply::AlterPartition(reply)) => {
+            (
+                Purpose::InSyncSets(number),
+                AnyReply::Public(ControllerReply::AlterPartition(reply)),
+            ) => {
                 let event = ClusterEvent::InSyncSets(number, Some(reply));
                 self.events.push_back(event);
             }
+            (Purpose::ProducerIds, reply) => self
+                .events
+                .push_back(ClusterEvent::ProducerIds(allocated_block(&reply))),
             // An answer to something else than was asked is none.
             (Purpose::InSyncSets(number), _) => {
                 self.events
@@ -196,14 +233,17 @@ impl Cluster {
     }
 
     /// Nobody decided in time.
-    pub(super) fn give_up(&mut self, now: Now, request: &ControllerRequest, purpose: Purpose) {
+    pub(super) fn give_up(&mut self, now: Now, request: &AnyRequest, purpose: Purpose) {
         match purpose {
             Purpose::Client(to) => {
-                let reply = refusal::refused(request, ErrorCode::RequestTimedOut, None);
+                let reply = request.rejected(ErrorCode::RequestTimedOut, None);
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
             Purpose::Registration => self.register_again(now),
             Purpose::Heartbeat => {}
+            Purpose::ProducerIds => self
+                .events
+                .push_back(ClusterEvent::ProducerIds(Err(ErrorCode::RequestTimedOut))),
             Purpose::InSyncSets(number) => {
                 self.events
                     .push_back(ClusterEvent::InSyncSets(number, None));
@@ -224,11 +264,11 @@ impl Cluster {
     }
 
     /// Takes a decision of the controller here.
-    pub(super) fn on_decided(&mut self, now: Now, ticket: Ticket, reply: ControllerReply) {
+    pub(super) fn on_decided(&mut self, now: Now, ticket: Ticket, reply: AnyReply) {
         match self.askers.remove(&ticket) {
             Some(Asker::Call(call, refusal)) => {
                 let reply = match reply {
-                    ControllerReply::NotController => refusal,
+                    AnyReply::Public(ControllerReply::NotController) => refusal,
                     reply => reply,
                 };
                 let event = ClusterEvent::Reply(ReplyTo::Call(call), reply);
@@ -237,12 +277,27 @@ impl Cluster {
             Some(Asker::Errand(id)) => {
                 self.errands.answered_here(ticket);
                 match reply {
-                    ControllerReply::NotController => self.errands.rest(now.instant, id),
+                    AnyReply::Public(ControllerReply::NotController) => {
+                        self.errands.rest(now.instant, id)
+                    }
                     reply => self.conclude(now, id, reply),
                 }
             }
             None => {}
         }
+    }
+}
+
+fn allocated_block(reply: &AnyReply) -> Result<Range<i64>, ErrorCode> {
+    let AnyReply::Response(ResponseBody::AllocateProducerIds(response)) = reply else {
+        return Err(ErrorCode::UnknownServerError);
+    };
+    let start = response.producer_id_start;
+    let block = start..start.saturating_add(response.producer_id_len.into());
+    match ErrorCode::from_code(response.error_code) {
+        Some(ErrorCode::None) if start >= 0 && !block.is_empty() => Ok(block),
+        Some(ErrorCode::None) | None => Err(ErrorCode::UnknownServerError),
+        Some(error) => Err(error),
     }
 }
 

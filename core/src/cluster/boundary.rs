@@ -1,15 +1,17 @@
 //! What the cluster's machine is told at its start, and what it tells the broker.
 
+use std::ops::Range;
+
 use super::{ErrandId, ReplyTo, quorum::Asked};
 use crate::{
     boundary::BrokerConfig,
     config::StaticConfig,
-    controller::{ControllerReply, image::Change},
+    controller::{AnyReply, image::Change},
     event::Event,
     ids::{NodeId, Offset, Uuid},
     logdir::files::MetaProperties,
     peer,
-    protocol::messages::AlterPartitionResponseData,
+    protocol::{ErrorCode, messages::AlterPartitionResponseData},
     raft,
     storage::Owner,
 };
@@ -51,13 +53,15 @@ pub(crate) enum ClusterEvent {
     /// The controller lets this broker stop.
     MayStop,
     /// An answer to a request.
-    Reply(ReplyTo, ControllerReply),
+    Reply(ReplyTo, AnyReply),
     /// A call to another replica of the quorum.
     CallReplica(NodeId, (raft::CallId, Asked), peer::Call),
     /// A call to the active controller on another node.
     CallController(NodeId, ErrandId, peer::Call),
     /// What became of a proposal of in-sync sets, by its number; nothing is known where there is no answer.
     InSyncSets(u64, Option<AlterPartitionResponseData>),
+    /// The outcome of [`Cluster::allocate_producer_ids`](super::Cluster::allocate_producer_ids).
+    ProducerIds(Result<Range<i64>, ErrorCode>),
     /// The metadata log is closed: all of it is durable.
     Closed,
     /// For people and checkers.

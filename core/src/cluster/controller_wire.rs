@@ -3,15 +3,16 @@
 use bytes::Bytes;
 
 use crate::{
-    controller::{ControllerReply, ControllerRequest, decide::AutoCreation},
+    controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, decide::AutoCreation},
     protocol::{
         ApiKey, ClientRequest, EncodeError, ErrorCode, KafkaString, ResponseError, decode_body,
         encode_body,
         messages::{
-            AlterPartitionRequestData, BrokerHeartbeatRequestData, BrokerRegistrationRequestData,
-            CreatableTopic, CreatePartitionsRequestData, CreateTopicsRequestData,
-            DeleteTopicsRequestData, DescribeQuorumRequestData, ElectLeadersRequestData,
-            IncrementalAlterConfigsRequestData,
+            AllocateProducerIdsRequestData, AlterConfigsRequestData, AlterPartitionRequestData,
+            BrokerHeartbeatRequestData, BrokerRegistrationRequestData, CreatableTopic,
+            CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData,
+            DescribeQuorumRequestData, ElectLeadersRequestData, IncrementalAlterConfigsRequestData,
+            UpdateFeaturesRequestData,
         },
     },
 };
@@ -23,6 +24,8 @@ const ALTER_CONFIGS: i16 = 1;
 const REGISTRATION: i16 = 4;
 const HEARTBEAT: i16 = 1;
 const ELECT_LEADERS: i16 = 2;
+const ALLOCATE_PRODUCER_IDS: i16 = 0;
+const REPLACE_CONFIGS: i16 = 2;
 
 /// A request written: its API, its version, and its body.
 pub(super) type Written = (ApiKey, i16, Bytes);
@@ -33,7 +36,15 @@ pub(super) fn write<R: ClientRequest>(version: i16, request: &R) -> Result<Writt
 }
 
 /// Returns by which API, and in which version of it, a request is asked.
-pub(super) const fn way(request: &ControllerRequest) -> (ApiKey, i16) {
+pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
+    let request = match request {
+        AnyRequest::Public(request) => request,
+        AnyRequest::AllocateProducerIds(_) => {
+            return (ApiKey::AllocateProducerIds, ALLOCATE_PRODUCER_IDS);
+        }
+        AnyRequest::ReplaceConfigs(_) => return (ApiKey::AlterConfigs, REPLACE_CONFIGS),
+        AnyRequest::UpdateFeatures(_, version) => return (ApiKey::UpdateFeatures, *version),
+    };
     match request {
         ControllerRequest::CreateTopics(_) | ControllerRequest::AutoCreateTopics(_) => {
             (ApiKey::CreateTopics, CREATE_TOPICS)
@@ -50,8 +61,17 @@ pub(super) const fn way(request: &ControllerRequest) -> (ApiKey, i16) {
 }
 
 /// Writes a request.
-pub(super) fn encode(request: &ControllerRequest) -> Result<Written, EncodeError> {
+pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
     let (_, version) = way(request);
+    match request {
+        AnyRequest::Public(request) => encode_public(request, version),
+        AnyRequest::AllocateProducerIds(request) => write(version, request),
+        AnyRequest::ReplaceConfigs(request) => write(version, request),
+        AnyRequest::UpdateFeatures(request, _) => write(version, request),
+    }
+}
+
+fn encode_public(request: &ControllerRequest, version: i16) -> Result<Written, EncodeError> {
     match request {
         ControllerRequest::CreateTopics(request) => write(version, request),
         ControllerRequest::DeleteTopics(request, _) => write(version, request),
@@ -67,11 +87,27 @@ pub(super) fn encode(request: &ControllerRequest) -> Result<Written, EncodeError
 }
 
 /// Reads the answer to a request.
-pub(super) fn decode(
+pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, ResponseError> {
+    let (_, version) = way(request);
+    match request {
+        AnyRequest::Public(request) => decode_public(request, version, body).map(AnyReply::Public),
+        AnyRequest::AllocateProducerIds(_) => {
+            decode_body::<AllocateProducerIdsRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::ReplaceConfigs(_) => {
+            decode_body::<AlterConfigsRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::UpdateFeatures(..) => {
+            decode_body::<UpdateFeaturesRequestData>(version, body).map(AnyReply::response)
+        }
+    }
+}
+
+fn decode_public(
     request: &ControllerRequest,
+    version: i16,
     body: Bytes,
 ) -> Result<ControllerReply, ResponseError> {
-    let (_, version) = way(request);
     Ok(match request {
         ControllerRequest::CreateTopics(_) => {
             ControllerReply::CreateTopics(decode_body::<CreateTopicsRequestData>(version, body)?)

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::controller_wire::{self, Written};
 use crate::{
-    controller::{ControllerReply, ControllerRequest, refusal},
+    controller::{AnyReply, AnyRequest},
     forwarding::{self, Answered, ENVELOPE, Principal},
     protocol::{
         EncodeError, ErrorCode, FRAME_PREFIX_BYTES, decode_body, encode_call,
@@ -17,8 +17,11 @@ use crate::{
 /// The number of the request in an envelope, which holds one.
 const CORRELATION: i32 = 0;
 
+const OLDER_CONTROLLER: &str =
+    "The active controller runs an older release that lacks this API. Upgrade every node first.";
+
 /// Writes a client's request.
-pub(super) fn seal(request: &ControllerRequest, client: IpAddr) -> Result<Written, EncodeError> {
+pub(super) fn seal(request: &AnyRequest, client: IpAddr) -> Result<Written, EncodeError> {
     let (api, version, body) = controller_wire::encode(request)?;
     let frame = encode_call((api.key(), version), CORRELATION, "", &body)?;
     let frame = frame.slice(FRAME_PREFIX_BYTES..);
@@ -28,7 +31,7 @@ pub(super) fn seal(request: &ControllerRequest, client: IpAddr) -> Result<Writte
 }
 
 /// Reads the answer to a client's request; `None` if whoever gave it decides nothing.
-pub(super) fn open(request: &ControllerRequest, body: Bytes) -> Option<ControllerReply> {
+pub(super) fn open(request: &AnyRequest, body: Bytes) -> Option<AnyReply> {
     let answer = decode_body::<EnvelopeRequestData>(ENVELOPE, body).ok()?;
     match forwarding::open_answer(CORRELATION, &answer) {
         Answered::Frame(frame) => {
@@ -37,17 +40,20 @@ pub(super) fn open(request: &ControllerRequest, body: Bytes) -> Option<Controlle
             controller_wire::decode(request, body).ok()
         }
         Answered::NotController => None,
-        Answered::Failed => Some(refusal::refused(
-            request,
-            ErrorCode::UnknownServerError,
-            None,
-        )),
+        Answered::Failed
+            if answer.error_code == ErrorCode::UnsupportedVersion.code()
+                && !matches!(request, AnyRequest::Public(_)) =>
+        {
+            Some(request.rejected(ErrorCode::UnsupportedVersion, Some(OLDER_CONTROLLER)))
+        }
+        Answered::Failed => Some(request.rejected(ErrorCode::UnknownServerError, None)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::{ControllerReply, ControllerRequest};
     use crate::protocol::{
         ApiKey, DecodeLimits, KafkaString, Listener, RequestBody, decode_request, encode_response,
         messages::{
@@ -62,9 +68,10 @@ mod tests {
         KafkaString::from("orders".to_owned())
     }
 
-    fn request() -> ControllerRequest {
+    fn request() -> AnyRequest {
         let topics = vec![CreatableTopic::default().with_name(name())];
         ControllerRequest::CreateTopics(CreateTopicsRequestData::default().with_topics(topics))
+            .into()
     }
 
     /// Returns the error of the one topic in what is read from an answer.
@@ -73,7 +80,9 @@ mod tests {
         let api = (ApiKey::Envelope.key(), ENVELOPE);
         let (_, body) = split_answer(api, &frame.slice(FRAME_PREFIX_BYTES..)).unwrap();
         match open(&request(), body)? {
-            ControllerReply::CreateTopics(reply) => Some(reply.topics[0].error_code),
+            AnyReply::Public(ControllerReply::CreateTopics(reply)) => {
+                Some(reply.topics[0].error_code)
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -14,7 +14,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use crate::{
-    controller::{ControllerRequest, Ticket},
+    controller::{AnyRequest, Ticket},
     ids::NodeId,
     time::Instant,
 };
@@ -36,6 +36,8 @@ pub(super) enum Purpose {
     Heartbeat,
     /// This broker's leaders, for a change of in-sync sets, by the number of the change.
     InSyncSets(u64),
+    /// This broker, for a block of producer ids.
+    ProducerIds,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +53,7 @@ enum State {
 
 #[derive(Debug)]
 struct Errand {
-    request: ControllerRequest,
+    request: AnyRequest,
     purpose: Purpose,
     until: Instant,
     state: State,
@@ -75,20 +77,25 @@ impl Errands {
     pub(super) fn add(
         &mut self,
         now: Instant,
-        request: ControllerRequest,
+        request: impl Into<AnyRequest>,
         purpose: Purpose,
         patience_ms: u64,
     ) -> ErrandId {
-        self.next += 1;
-        let id = ErrandId(self.next);
+        let id = self.next_id();
         let errand = Errand {
-            request,
+            request: request.into(),
             purpose,
             until: now.plus_millis(patience_ms),
             state: State::Waiting { from: now },
         };
         self.errands.insert(id, errand);
         id
+    }
+
+    /// Returns a number that no other call to a controller has.
+    pub(super) const fn next_id(&mut self) -> ErrandId {
+        self.next += 1;
+        ErrandId(self.next)
     }
 
     /// Returns whether something of a kind is under way.
@@ -105,7 +112,7 @@ impl Errands {
     }
 
     /// Returns what an errand asks.
-    pub(super) fn request(&self, id: ErrandId) -> Option<&ControllerRequest> {
+    pub(super) fn request(&self, id: ErrandId) -> Option<&AnyRequest> {
         self.errands.get(&id).map(|errand| &errand.request)
     }
 
@@ -113,7 +120,10 @@ impl Errands {
     pub(super) fn client(&self, id: ErrandId) -> Option<IpAddr> {
         match &self.errands.get(&id)?.purpose {
             Purpose::Client(to) => Some(to.client()),
-            Purpose::Registration | Purpose::Heartbeat | Purpose::InSyncSets(_) => None,
+            Purpose::Registration
+            | Purpose::Heartbeat
+            | Purpose::InSyncSets(_)
+            | Purpose::ProducerIds => None,
         }
     }
 
@@ -173,7 +183,7 @@ impl Errands {
     }
 
     /// Takes an errand whose answer is here.
-    pub(super) fn finish(&mut self, id: ErrandId) -> Option<(ControllerRequest, Purpose)> {
+    pub(super) fn finish(&mut self, id: ErrandId) -> Option<(AnyRequest, Purpose)> {
         let errand = self.errands.remove(&id)?;
         if let State::Here(ticket) = errand.state {
             self.here.remove(&ticket);
@@ -182,7 +192,7 @@ impl Errands {
     }
 
     /// Takes an errand whose time is over.
-    pub(super) fn overdue(&mut self, now: Instant) -> Option<(ControllerRequest, Purpose)> {
+    pub(super) fn overdue(&mut self, now: Instant) -> Option<(AnyRequest, Purpose)> {
         let mut overdue = self
             .errands
             .iter()
@@ -229,7 +239,7 @@ mod tests {
 
     fn errands() -> (Errands, ErrandId) {
         let mut errands = Errands::default();
-        let request = ControllerRequest::AutoCreateTopics(Vec::new());
+        let request = crate::controller::ControllerRequest::AutoCreateTopics(Vec::new());
         errands.add(at(0), request, Purpose::Registration, 1_000);
         let id = errands.next_due(at(0)).unwrap();
         (errands, id)

@@ -9,11 +9,13 @@ mod boundary;
 mod controller_wire;
 mod envelopes;
 mod errands;
+mod features;
 mod founding;
 mod quorum;
 mod quorum_wire;
 mod registration;
 mod request;
+mod voter_probe;
 mod watch;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -32,13 +34,14 @@ pub(crate) use self::{
 };
 use self::{
     errands::{Errands, Purpose},
+    features::FeatureUpdates,
     registration::Registration,
     watch::Watch,
 };
 use crate::{
     config::{BrokerSettings, StaticConfig},
     controller::{
-        Controller, ControllerOutput, ControllerReply, ControllerRequest, Ticket,
+        AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest, Ticket,
         decide::{DecisionContext, describe_configs},
         image::{BrokerImage, MetadataImage},
         records::{EndpointV1, Record, RecordError},
@@ -75,7 +78,7 @@ enum Asker {
     /// This node itself, or one of its clients.
     Errand(ErrandId),
     /// Another node, or a client of the controller's listener; and what they hear if nobody decides.
-    Call(Call, ControllerReply),
+    Call(Call, AnyReply),
 }
 
 /// The machine.
@@ -95,6 +98,7 @@ pub(crate) struct Cluster {
     /// None on a node that is no broker.
     registration: Option<Registration>,
     errands: Errands,
+    features: FeatureUpdates,
     askers: BTreeMap<Ticket, Asker>,
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
@@ -121,6 +125,11 @@ impl Cluster {
         };
         let founding_id = Uuid::from_random(founding_id);
         let raft_config = founding::raft_config(config, &settings, founding_id);
+        let quorum_timeout_ms = raft_config.request_timeout_ms;
+        let mut raft = Raft::new(raft_config, local);
+        if !config.broker.is_alone() {
+            raft.defer_bootstrap();
+        }
         Self {
             node_id,
             planted: config.broker.planted,
@@ -128,8 +137,8 @@ impl Cluster {
             settings,
             cluster_id: config.meta.cluster_id.clone(),
             directory: config.meta.directory_id,
-            quorum_timeout_ms: raft_config.request_timeout_ms,
-            raft: Raft::new(raft_config, local),
+            quorum_timeout_ms,
+            raft,
             controller,
             first_records: if config.broker.is_alone() {
                 founding::first_records(config, founding_id)
@@ -138,6 +147,7 @@ impl Cluster {
             },
             registration: config.broker.is_broker().then(|| Registration::new(config)),
             errands: Errands::default(),
+            features: FeatureUpdates::new(config, founding_id),
             askers: BTreeMap::new(),
             next_ticket: 0,
             events: VecDeque::new(),
@@ -200,9 +210,10 @@ impl Cluster {
     }
 
     /// Asks the active controller, wherever it is; the reply comes as [`ClusterEvent::Reply`].
-    pub(crate) fn submit(&mut self, now: Now, request: ControllerRequest, to: ReplyTo) {
+    pub(crate) fn submit(&mut self, now: Now, request: impl Into<AnyRequest>, to: ReplyTo) {
+        let request = request.into();
         let patience = match request {
-            ControllerRequest::AutoCreateTopics(_) => CREATION_MS,
+            AnyRequest::Public(ControllerRequest::AutoCreateTopics(_)) => CREATION_MS,
             _ => FORWARD_MS,
         };
         let purpose = Purpose::Client(to);
@@ -217,12 +228,13 @@ impl Cluster {
     }
 
     /// Lets the controller here decide on a request that came over its listener; the reply is NOT_CONTROLLER if it does not.
-    pub(crate) fn decide(&mut self, now: Now, request: ControllerRequest, call: Call) {
+    pub(crate) fn decide(&mut self, now: Now, request: impl Into<AnyRequest>, call: Call) {
         let message = refusal::wrong_controller(self.raft.leader_id());
-        let refusal = refusal::refused(&request, ErrorCode::NotController, Some(&message));
+        let request = request.into();
+        let refusal = request.rejected(ErrorCode::NotController, Some(&message));
         let ticket = self.ticket();
         self.askers.insert(ticket, Asker::Call(call, refusal));
-        self.controller.handle(now.instant, ticket, request);
+        self.decide_here(now, ticket, request);
     }
 
     const fn ticket(&mut self) -> Ticket {
@@ -263,6 +275,13 @@ impl Cluster {
                 }
                 continue;
             }
+            if let Some((ticket, body)) = self.controller.poll_response() {
+                self.on_decided(now, ticket, AnyReply::Response(body));
+                continue;
+            }
+            if self.advance_features(now, storage) {
+                continue;
+            }
             self.maybe_heartbeat(now);
             if self.ask_controller(now) {
                 continue;
@@ -298,7 +317,7 @@ impl Cluster {
                     self.send_heartbeat(now, read.max(epoch));
                 }
             }
-            ControllerOutput::Reply(ticket, reply) => self.on_decided(now, ticket, reply),
+            ControllerOutput::Reply(ticket, reply) => self.on_decided(now, ticket, reply.into()),
         }
         Ok(())
     }

@@ -176,6 +176,7 @@ impl Cluster {
                     self.events.push_back(ClusterEvent::Registered);
                 }
                 Standing::Unfenced => {
+                    self.warn_if_not_finalized();
                     self.events.push_back(ClusterEvent::Unfenced);
                 }
                 Standing::Replaced => {

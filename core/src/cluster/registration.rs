@@ -3,14 +3,13 @@
 use super::ClusterConfig;
 use crate::{
     controller::{
+        features::FEATURES,
         image::BrokerImage,
         messages::{
             BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, BrokerRegistrationRequestData,
             BrokerRegistrationResponseData,
         },
-        records::{
-            ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, METADATA_VERSION_MAX, Record,
-        },
+        records::Record,
     },
     ids::{NodeId, Uuid},
     protocol::{
@@ -245,17 +244,13 @@ impl Registration {
 
 /// Says which metadata records this release understands, and which of the cluster's habits.
 fn supported_features() -> Vec<Feature> {
-    let newest = i16::try_from(METADATA_VERSION_MAX).unwrap_or(i16::MAX);
-    let ranges = [
-        (METADATA_VERSION, 1, newest),
-        (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
-    ];
-    let feature =
-        |(name, min_supported_version, max_supported_version): (&str, i16, i16)| Feature {
-            name: KafkaString::from(name.to_owned()),
-            min_supported_version,
-            max_supported_version,
-            ..Feature::default()
-        };
-    ranges.into_iter().map(feature).collect()
+    FEATURES
+        .iter()
+        .map(|feature| {
+            Feature::default()
+                .with_name(feature.name.to_owned().into())
+                .with_min_supported_version(feature.min.cast_signed())
+                .with_max_supported_version(feature.max.cast_signed())
+        })
+        .collect()
 }

@@ -11,6 +11,7 @@
 mod broker_keys;
 mod broker_settings;
 mod check;
+pub(crate) mod group_keys;
 mod key;
 mod kind;
 mod layers;

@@ -1,9 +1,83 @@
 //! Feature levels: what this release supports, and what each level enables.
 
-use super::{image::MetadataImage, records::METADATA_VERSION};
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
+use super::{
+    image::MetadataImage,
+    records::{
+        ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureLevelV1, FeatureRangeV1, METADATA_VERSION,
+        METADATA_VERSION_MAX, Record,
+    },
+};
+use crate::ids::NodeId;
 
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
 pub(crate) const GROUP_VERSION: &str = "group.version";
+
+/// A feature that this release supports.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Feature {
+    pub(crate) name: &'static str,
+    pub(crate) min: u16,
+    pub(crate) max: u16,
+    /// The level of [`METADATA_VERSION`] that any level above 0 depends on.
+    pub(super) needs_metadata_version: u16,
+    pub(super) can_downgrade: bool,
+}
+
+/// All supported features. The metadata version is first, since its record must precede those that depend on it.
+pub(crate) const FEATURES: [Feature; 3] = [
+    Feature {
+        name: METADATA_VERSION,
+        min: 1,
+        max: METADATA_VERSION_MAX,
+        needs_metadata_version: 1,
+        can_downgrade: false,
+    },
+    Feature {
+        name: ELIGIBLE_LEADER_REPLICAS_VERSION,
+        min: 0,
+        max: 1,
+        needs_metadata_version: 1,
+        can_downgrade: false,
+    },
+    Feature {
+        name: GROUP_VERSION,
+        min: 0,
+        max: 1,
+        needs_metadata_version: 2,
+        can_downgrade: true,
+    },
+];
+
+/// What each other voter of the quorum supports; `None` if it did not respond.
+pub(crate) type VoterFeatures = BTreeMap<NodeId, Option<Vec<FeatureRangeV1>>>;
+
+/// Returns the levels of a feature that a node supports.
+pub(super) fn supported_levels(ranges: &[FeatureRangeV1], name: &str) -> RangeInclusive<u16> {
+    let range = ranges.iter().find(|range| range.name == name);
+    range.map_or(0..=0, |range| range.min..=range.max)
+}
+
+/// Returns the records that raise each feature to the highest level that this node, all brokers and all `voters` support.
+pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeatures) -> Vec<Record> {
+    let raise = |feature: &Feature| {
+        let brokers = image
+            .brokers()
+            .values()
+            .map(|broker| broker.features.as_slice());
+        let voters = voters
+            .values()
+            .map(|ranges| ranges.as_deref().unwrap_or_default());
+        let level = brokers
+            .chain(voters)
+            .map(|ranges| *supported_levels(ranges, feature.name).end())
+            .fold(feature.max, u16::min);
+        let name = feature.name.to_owned();
+        (level > image.feature_level(&name)).then(|| FeatureLevelV1 { name, level }.into())
+    };
+    FEATURES.iter().filter_map(raise).collect()
+}
 
 /// Something that a node may do only once the cluster has finalized a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,6 +7,7 @@
 //!
 //! It knows no storage and no election: it hands out records to append and is told offsets.
 
+mod any_request;
 mod batch_size;
 pub mod decide;
 pub(crate) mod features;
@@ -18,7 +19,10 @@ pub(crate) mod refusal;
 mod request;
 mod sessions;
 
-pub(crate) use self::features::Capability;
+pub(crate) use self::{
+    any_request::{AnyReply, AnyRequest},
+    features::Capability,
+};
 pub use self::{
     machine::Controller,
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},

@@ -46,6 +46,8 @@ const fn is_forwardable(api: ApiKey) -> bool {
             | ApiKey::DeleteTopics
             | ApiKey::CreatePartitions
             | ApiKey::IncrementalAlterConfigs
+            | ApiKey::AlterConfigs
+            | ApiKey::UpdateFeatures
             | ApiKey::ElectLeaders
             | ApiKey::DescribeQuorum
     )
@@ -154,7 +156,7 @@ fn answers(correlation_id: i32, data: &Bytes) -> bool {
 }
 
 /// Says whether an answer says anywhere that whoever gave it is not the active controller.
-fn says_not_controller(body: &ResponseBody) -> bool {
+pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
     let code = ErrorCode::NotController.code();
     match body {
         ResponseBody::CreateTopics(body) => body.topics.iter().any(|it| it.error_code == code),
@@ -163,6 +165,9 @@ fn says_not_controller(body: &ResponseBody) -> bool {
         ResponseBody::IncrementalAlterConfigs(body) => {
             body.responses.iter().any(|it| it.error_code == code)
         }
+        ResponseBody::AlterConfigs(body) => body.responses.iter().any(|it| it.error_code == code),
+        ResponseBody::UpdateFeatures(body) => body.error_code == code,
+        ResponseBody::AllocateProducerIds(body) => body.error_code == code,
         ResponseBody::ElectLeaders(body) => {
             let results = body.replica_election_results.iter();
             let mut results = results.flat_map(|topic| &topic.partition_result);

@@ -18,6 +18,7 @@ mod principal;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::envelope::says_not_controller;
 pub use self::{
     envelope::{Answered, ENVELOPE, Forwarded, answer, open_answer, refuse, seal, unseal},
     principal::{Principal, PrincipalFault},

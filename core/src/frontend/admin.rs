@@ -3,7 +3,7 @@
 use super::{Call, Frontend, Services, alter_configs};
 use crate::{
     cluster::ReplyTo,
-    controller::ControllerRequest,
+    controller::{AnyRequest, ControllerRequest},
     protocol::{Listener, RequestBody},
 };
 
@@ -23,14 +23,30 @@ pub(super) fn execute(
         RequestBody::IncrementalAlterConfigs(request) if kind == Listener::Broker => {
             return alter_configs::execute(frontend, services, call, request);
         }
-        RequestBody::CreateTopics(request) => ControllerRequest::CreateTopics(request),
-        RequestBody::DeleteTopics(request) => ControllerRequest::DeleteTopics(request, version),
-        RequestBody::CreatePartitions(request) => ControllerRequest::CreatePartitions(request),
-        RequestBody::IncrementalAlterConfigs(request) => ControllerRequest::AlterConfigs(request),
-        RequestBody::ElectLeaders(request) => ControllerRequest::ElectLeaders(request),
-        RequestBody::BrokerRegistration(request) => ControllerRequest::RegisterBroker(request),
-        RequestBody::BrokerHeartbeat(request) => ControllerRequest::BrokerHeartbeat(request),
-        RequestBody::AlterPartition(request) => ControllerRequest::AlterPartition(request, version),
+        RequestBody::AlterConfigs(request) if kind == Listener::Broker => {
+            return alter_configs::replace(frontend, services, call, request);
+        }
+        RequestBody::AlterConfigs(request) => AnyRequest::ReplaceConfigs(request),
+        RequestBody::UpdateFeatures(request) => AnyRequest::UpdateFeatures(request, version),
+        RequestBody::AllocateProducerIds(request) => AnyRequest::AllocateProducerIds(request),
+        RequestBody::CreateTopics(request) => ControllerRequest::CreateTopics(request).into(),
+        RequestBody::DeleteTopics(request) => {
+            ControllerRequest::DeleteTopics(request, version).into()
+        }
+        RequestBody::CreatePartitions(request) => {
+            ControllerRequest::CreatePartitions(request).into()
+        }
+        RequestBody::IncrementalAlterConfigs(request) => {
+            ControllerRequest::AlterConfigs(request).into()
+        }
+        RequestBody::ElectLeaders(request) => ControllerRequest::ElectLeaders(request).into(),
+        RequestBody::BrokerRegistration(request) => {
+            ControllerRequest::RegisterBroker(request).into()
+        }
+        RequestBody::BrokerHeartbeat(request) => ControllerRequest::BrokerHeartbeat(request).into(),
+        RequestBody::AlterPartition(request) => {
+            ControllerRequest::AlterPartition(request, version).into()
+        }
         other => {
             let reason = format!("{:?} is decoded but not executed", other.api());
             return frontend.close(services.outputs, call.token, reason);

@@ -1,16 +1,18 @@
 //! `IncrementalAlterConfigs` as a broker takes it from a client: what names another broker is refused here, for only that
 //! broker knows its own settings; the controller decides on the rest.
 
+use std::convert::identity;
+
 use super::{Call, Frontend, Services};
 use crate::{
     cluster::ReplyTo,
-    controller::{ControllerRequest, image::ResourceKind},
+    controller::{AnyRequest, ControllerRequest, decide::legacy_result, image::ResourceKind},
     ids::NodeId,
     protocol::{
         ErrorCode, KafkaString,
         messages::{
-            AlterConfigsResource, AlterConfigsResourceResponse, IncrementalAlterConfigsRequestData,
-            IncrementalAlterConfigsResponseData,
+            AlterConfigsRequestData, AlterConfigsResourceResponse, AlterConfigsResponseData,
+            IncrementalAlterConfigsRequestData, IncrementalAlterConfigsResponseData,
         },
     },
 };
@@ -22,10 +24,12 @@ pub(super) fn execute(
     call: Call,
     mut request: IncrementalAlterConfigsRequestData,
 ) {
-    let refused = refuse_strangers(&mut request, services.cluster.node_id());
+    let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
+        (it.resource_type, &it.resource_name)
+    });
     if request.resources.is_empty() && !refused.is_empty() {
         let mut response = IncrementalAlterConfigsResponseData::default();
-        complete(&mut response, refused);
+        complete(&mut response.responses, refused, identity);
         return frontend.answer(services, call, response);
     }
     let request = ControllerRequest::AlterConfigs(request);
@@ -33,55 +37,70 @@ pub(super) fn execute(
     services.cluster.submit(services.now, request, to);
 }
 
-/// Puts what was refused here where the request named it.
-pub(super) fn complete(
-    response: &mut IncrementalAlterConfigsResponseData,
-    refused: Vec<(usize, AlterConfigsResourceResponse)>,
+/// Does the same for the non-incremental `AlterConfigs`.
+pub(super) fn replace(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    mut request: AlterConfigsRequestData,
 ) {
-    let decided = std::mem::take(&mut response.responses);
-    let all = &mut response.responses;
+    let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
+        (it.resource_type, &it.resource_name)
+    });
+    if request.resources.is_empty() {
+        let mut response = AlterConfigsResponseData::default();
+        complete(&mut response.responses, refused, legacy_result);
+        return frontend.answer(services, call, response);
+    }
+    let request = AnyRequest::ReplaceConfigs(request);
+    let to = ReplyTo::AlterConfigs(call, refused);
+    services.cluster.submit(services.now, request, to);
+}
+
+/// Inserts the results of resources that were rejected here at their positions in the request.
+pub(super) fn complete<T>(
+    all: &mut Vec<T>,
+    refused: Vec<(usize, AlterConfigsResourceResponse)>,
+    convert: fn(AlterConfigsResourceResponse) -> T,
+) {
+    let mut decided = std::mem::take(all).into_iter();
     all.reserve(decided.len() + refused.len());
-    let mut decided = decided.into_iter();
     for (at, refusal) in refused {
         all.extend(decided.by_ref().take(at.saturating_sub(all.len())));
-        all.push(refusal);
+        all.push(convert(refusal));
     }
     all.extend(decided);
 }
 
-/// Takes the resources that name another broker than this one out of a request; returns the answers to them.
-fn refuse_strangers(
-    request: &mut IncrementalAlterConfigsRequestData,
+/// Removes the resources that name another broker and returns their results.
+fn refuse_strangers<T>(
+    resources: &mut Vec<T>,
     own: NodeId,
+    type_and_name: fn(&T) -> (i8, &KafkaString),
 ) -> Vec<(usize, AlterConfigsResourceResponse)> {
     let mut refused = Vec::new();
-    let mut kept = Vec::with_capacity(request.resources.len());
-    for (at, resource) in std::mem::take(&mut request.resources)
-        .into_iter()
-        .enumerate()
-    {
-        match stranger(&resource, own) {
-            None => kept.push(resource),
+    for (at, resource) in std::mem::take(resources).into_iter().enumerate() {
+        let (resource_type, name) = type_and_name(&resource);
+        match stranger(resource_type, name.as_str(), own) {
+            None => resources.push(resource),
             Some(message) => refused.push((
                 at,
                 AlterConfigsResourceResponse {
                     error_code: ErrorCode::InvalidRequest.code(),
                     error_message: Some(KafkaString::from(message)),
-                    resource_type: resource.resource_type,
-                    resource_name: resource.resource_name,
+                    resource_type,
+                    resource_name: name.clone(),
                     ..AlterConfigsResourceResponse::default()
                 },
             )),
         }
     }
-    request.resources = kept;
     refused
 }
 
 /// Says why a resource is not this broker's to alter.
-fn stranger(resource: &AlterConfigsResource, own: NodeId) -> Option<String> {
-    let name = resource.resource_name.as_str();
-    let is_broker = resource.resource_type == ResourceKind::Broker.code();
+fn stranger(resource_type: i8, name: &str, own: NodeId) -> Option<String> {
+    let is_broker = resource_type == ResourceKind::Broker.code();
     if !is_broker || name.is_empty() {
         return None;
     }
@@ -97,6 +116,7 @@ fn stranger(resource: &AlterConfigsResource, own: NodeId) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocol::messages::AlterConfigsResource;
 
     fn resource(kind: ResourceKind, name: &str) -> AlterConfigsResource {
         AlterConfigsResource {
@@ -119,7 +139,9 @@ mod tests {
             resources: names.map(|(kind, name)| resource(kind, name)).into(),
             ..IncrementalAlterConfigsRequestData::default()
         };
-        let refused = refuse_strangers(&mut request, NodeId(2));
+        let refused = refuse_strangers(&mut request.resources, NodeId(2), |it| {
+            (it.resource_type, &it.resource_name)
+        });
         let left = |request: &IncrementalAlterConfigsRequestData| {
             let named = request.resources.iter();
             named
@@ -149,7 +171,7 @@ mod tests {
             responses: decided,
             ..IncrementalAlterConfigsResponseData::default()
         };
-        complete(&mut response, refused);
+        complete(&mut response.responses, refused, identity);
         let codes: Vec<_> = response
             .responses
             .iter()

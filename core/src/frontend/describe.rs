@@ -45,6 +45,7 @@ pub(super) fn api_versions(
         return frontend.answer(services, call, response);
     }
     response.api_keys = protocol::api_versions(frontend.kind(call.token.connection));
+    services.cluster.advertise_features(&mut response);
     frontend.answer(services, call, response);
 }
 

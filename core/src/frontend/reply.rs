@@ -1,28 +1,30 @@
 //! Answers that rest on committed metadata.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, convert::identity};
 
 use super::{Frontend, Services, alter_configs, metadata};
 use crate::{
     cluster::ReplyTo,
-    controller::{ControllerReply, decide::AutoCreation},
-    protocol::ErrorCode,
+    controller::{
+        AnyReply, ControllerReply,
+        decide::{AutoCreation, legacy_result},
+    },
+    protocol::{ErrorCode, ResponseBody},
 };
 
 impl Frontend {
     /// Sends what the controller decided, now that it is committed and this broker shows it.
-    pub(crate) fn on_reply(
-        &mut self,
-        services: &mut Services<'_>,
-        to: ReplyTo,
-        reply: ControllerReply,
-    ) {
+    pub(crate) fn on_reply(&mut self, services: &mut Services<'_>, to: ReplyTo, reply: AnyReply) {
         let call = match to {
             ReplyTo::Call(call) => call,
             ReplyTo::AlterConfigs(call, refused) => {
                 return match reply {
-                    ControllerReply::AlterConfigs(mut response) => {
-                        alter_configs::complete(&mut response, refused);
+                    AnyReply::Response(ResponseBody::AlterConfigs(mut response)) => {
+                        alter_configs::complete(&mut response.responses, refused, legacy_result);
+                        self.answer(services, call, response);
+                    }
+                    AnyReply::Public(ControllerReply::AlterConfigs(mut response)) => {
+                        alter_configs::complete(&mut response.responses, refused, identity);
                         self.answer(services, call, response);
                     }
                     _ => self.on_reply(services, ReplyTo::Call(call), reply),
@@ -31,11 +33,17 @@ impl Frontend {
             ReplyTo::Metadata(waiting) => {
                 let (call, request) = *waiting;
                 let refused = match reply {
-                    ControllerReply::AutoCreateTopics(creations) => refusals(creations),
+                    AnyReply::Public(ControllerReply::AutoCreateTopics(creations)) => {
+                        refusals(creations)
+                    }
                     _ => BTreeMap::new(),
                 };
                 return metadata::respond(self, services, call, &request, &refused);
             }
+        };
+        let reply = match reply {
+            AnyReply::Public(reply) => reply,
+            AnyReply::Response(body) => return self.answer(services, call, body),
         };
         match reply {
             ControllerReply::CreateTopics(response) => self.answer(services, call, response),

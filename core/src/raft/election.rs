@@ -188,7 +188,7 @@ impl Raft {
         let Role::Leader(leader) = &self.role else {
             return Ok(());
         };
-        if leader.has_begun {
+        if leader.has_begun || self.awaits_bootstrap() {
             return Ok(());
         }
         let founding = if self.has_voters {
@@ -212,6 +212,28 @@ impl Raft {
             leader.has_begun = true;
         }
         Ok(())
+    }
+
+    /// Makes the leader of a new cluster wait for [`Self::bootstrap`] before it appends anything.
+    pub(crate) const fn defer_bootstrap(&mut self) {
+        self.is_bootstrap_deferred = true;
+    }
+
+    /// Returns whether this replica leads a new cluster and waits for [`Self::bootstrap`].
+    pub(crate) const fn awaits_bootstrap(&self) -> bool {
+        self.is_bootstrap_deferred
+            && !self.has_voters
+            && !self.is_closing
+            && matches!(self.phase, super::Phase::Running)
+            && matches!(self.role, Role::Leader(_))
+    }
+
+    /// Replaces the configured first records of a new cluster and lets the leader append them.
+    pub(crate) fn bootstrap(&mut self, cx: &mut RaftContext<'_>, records: Vec<bytes::Bytes>) {
+        self.config.bootstrap_records = records;
+        self.is_bootstrap_deferred = false;
+        let begun = self.maybe_begin(cx);
+        self.finish(cx, begun);
     }
 
     fn append_first_entries(

@@ -173,6 +173,8 @@ pub struct Raft {
     has_voters: bool,
     /// Whether the log or a snapshot holds a metadata record.
     has_data: bool,
+    /// Whether a new cluster waits for [`Raft::bootstrap`].
+    is_bootstrap_deferred: bool,
     has_committed_data: bool,
     log: MetadataLog,
     uncommitted: VecDeque<Entry>,
@@ -245,6 +247,7 @@ impl Raft {
             committed_voters: None,
             has_voters: false,
             has_data: false,
+            is_bootstrap_deferred: false,
             has_committed_data: false,
             log,
             uncommitted: VecDeque::new(),

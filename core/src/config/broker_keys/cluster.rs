@@ -82,6 +82,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("replica.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long a follower waits for its leader on a connection that has gone silent."),
     known("replication.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly),
     known("replication.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly),
+    key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),
     known("server.max.startup.time.ms", Long, Some("9223372036854775807"), AtLeast(0), ReadOnly).internal(),
     known("telemetry.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly),
     known("unstable.api.versions.enable", Boolean, Some("false"), Any, ReadOnly).internal(),

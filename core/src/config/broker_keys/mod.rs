@@ -110,7 +110,13 @@ mod tests {
         names.dedup();
         assert_eq!(names.len(), all);
         // 360 definitions and the three that exist only as dynamic configs.
-        assert_eq!(all, 363);
+        assert_eq!(
+            names
+                .iter()
+                .filter(|name| !name.starts_with("seedlog."))
+                .count(),
+            363
+        );
     }
 
     #[test]

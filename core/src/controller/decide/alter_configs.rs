@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
+    ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
     topic_name::invalid_topic_name,
 };
 use crate::{
     config::{
-        ConfigKey, ConfigType, OverrideMap, broker_key, topic_key, validate_dynamic_broker_configs,
-        validate_topic_overrides,
+        ConfigKey, ConfigType, OverrideMap, broker_key,
+        group_keys::{group_key, validate_group_overrides},
+        topic_key, validate_dynamic_broker_configs, validate_topic_overrides,
     },
     controller::{
-        image::{ConfigResource, MetadataImage, ResourceKind},
+        Capability,
+        image::MetadataImage,
         messages::{
             AlterConfigsResource, AlterConfigsResourceResponse, ErrorCode,
             IncrementalAlterConfigsRequestData, IncrementalAlterConfigsResponseData,
@@ -88,18 +90,14 @@ fn alter_resource(
 ) -> Result<Vec<Record>, ApiError> {
     let invalid = |message: String| ApiError::new(ErrorCode::InvalidRequest, message);
     check_shape(resource)?;
-    let kind = ResourceKind::from_code(resource.resource_type)
+    let kind = ConfigTarget::from_code(resource.resource_type)
         .ok_or_else(|| invalid(format!("Unknown resource type {}", resource.resource_type)))?;
     let name = resource.resource_name.as_str();
     let broker = match kind {
-        ResourceKind::Broker if !name.is_empty() => Some(broker_id(name)?),
-        ResourceKind::Broker | ResourceKind::Topic => None,
+        ConfigTarget::Broker if !name.is_empty() => Some(broker_id(name)?),
+        ConfigTarget::Broker | ConfigTarget::Topic | ConfigTarget::Group => None,
     };
-    let target = ConfigResource {
-        kind,
-        name: name.to_owned(),
-    };
-    let mut configs = image.configs(&target).clone();
+    let mut configs = kind.configs(image, name).clone();
     let mut records = Vec::new();
     for config in &resource.configs {
         let value = || config.value.as_ref().map_or("", |value| value.as_str());
@@ -118,7 +116,7 @@ fn alter_resource(
             None => configs.remove(config),
         };
         // A broker reads its settings again even where they look the same: a key store may have changed on disk.
-        if before != after || kind == ResourceKind::Broker {
+        if before != after || kind == ConfigTarget::Broker {
             records.push(ConfigV1 {
                 resource_type: kind.code(),
                 resource_name: name.to_owned(),
@@ -128,18 +126,23 @@ fn alter_resource(
         }
     }
     match kind {
-        ResourceKind::Topic => check_topic(image, context, name, &configs, &records)?,
-        ResourceKind::Broker => check_broker(image, context, broker, &configs, &records)?,
+        ConfigTarget::Topic => check_topic(image, context, name, &configs, &records)?,
+        ConfigTarget::Broker => check_broker(image, context, broker, &configs, &records)?,
+        ConfigTarget::Group => check_group(image, context, name, &configs)?,
     }
     let clear = records
         .iter()
         .any(|record| record.name == MIN_INSYNC_REPLICAS)
         .then(|| {
             // Eligible leaders were counted with the old number.
-            let topic_name = (kind == ResourceKind::Topic).then(|| name.to_owned());
+            let topic_name = (kind == ConfigTarget::Topic).then(|| name.to_owned());
             Record::from(ClearElrV1 { topic_name })
         });
-    Ok(records.into_iter().map(Record::from).chain(clear).collect())
+    Ok(records
+        .into_iter()
+        .map(|change| kind.record(change))
+        .chain(clear)
+        .collect())
 }
 
 fn check_shape(resource: &AlterConfigsResource) -> Result<(), ApiError> {
@@ -179,7 +182,7 @@ fn broker_id(name: &str) -> Result<NodeId, ApiError> {
 
 /// Returns the value after the operation.
 fn apply(
-    kind: ResourceKind,
+    kind: ConfigTarget,
     name: &str,
     before: Option<&str>,
     operation: &Operation<'_>,
@@ -191,8 +194,9 @@ fn apply(
         Operation::Subtract(items) => ("subtract", items),
     };
     let key = match kind {
-        ResourceKind::Topic => topic_key(name),
-        ResourceKind::Broker => broker_key(name),
+        ConfigTarget::Topic => topic_key(name),
+        ConfigTarget::Broker => broker_key(name),
+        ConfigTarget::Group => group_key(name),
     };
     check_list(kind, name, key, word)?;
     let current = before
@@ -221,21 +225,21 @@ fn apply(
 }
 
 fn check_list(
-    kind: ResourceKind,
+    kind: ConfigTarget,
     name: &str,
     key: Option<&ConfigKey>,
     word: &str,
 ) -> Result<(), ApiError> {
     let message = match (kind, key) {
         (_, Some(key)) if key.kind() == ConfigType::List => return Ok(()),
-        (ResourceKind::Topic, _) => {
+        (ConfigTarget::Topic | ConfigTarget::Group, _) => {
             format!(
                 "Can't {} to key {name} because its type is not LIST.",
                 word.to_uppercase()
             )
         }
-        (ResourceKind::Broker, None) => format!("Unknown config name: {name}"),
-        (ResourceKind::Broker, Some(_)) => {
+        (ConfigTarget::Broker, None) => format!("Unknown config name: {name}"),
+        (ConfigTarget::Broker, Some(_)) => {
             format!("Config value {word} is not allowed for config key: {name}")
         }
     };
@@ -286,6 +290,23 @@ fn check_topic(
         return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, message));
     }
     Ok(())
+}
+
+fn check_group(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    name: &str,
+    configs: &OverrideMap,
+) -> Result<(), ApiError> {
+    image
+        .require(Capability::Groups)
+        .map_err(|message| ApiError::new(ErrorCode::UnsupportedVersion, message))?;
+    if name.is_empty() {
+        let message = "Default group resources are not allowed.";
+        return Err(ApiError::new(ErrorCode::InvalidRequest, message));
+    }
+    validate_group_overrides(&context.layers(image), configs)
+        .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.message()))
 }
 
 fn check_broker(

@@ -3,11 +3,9 @@
 use crate::{
     config::Layers,
     controller::{
+        features::{VoterFeatures, highest_common_levels},
         image::{ConfigResource, MetadataImage},
-        records::{
-            ClusterIdV1, ConfigV1, ELIGIBLE_LEADER_REPLICAS_VERSION, FeatureLevelV1,
-            METADATA_VERSION, METADATA_VERSION_MAX, Record, VoterV1, VotersV1,
-        },
+        records::{ClusterIdV1, ConfigV1, Record, VoterV1, VotersV1},
     },
 };
 
@@ -28,18 +26,10 @@ pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) 
     if image.cluster_id().is_some() {
         return Vec::new();
     }
-    let feature = |name: &str, level| {
-        FeatureLevelV1 {
-            name: name.to_owned(),
-            level,
-        }
-        .into()
-    };
     let all_brokers = ConfigResource::all_brokers();
     let min_isr = context.layers.broker_value("min.insync.replicas").text;
-    vec![
-        feature(METADATA_VERSION, METADATA_VERSION_MAX),
-        feature(ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
+    let mut records = highest_common_levels(image, &VoterFeatures::new());
+    records.extend([
         ClusterIdV1 {
             cluster_id: context.cluster_id.clone(),
         }
@@ -56,5 +46,6 @@ pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) 
             value: Some(min_isr.unwrap_or_else(|| "1".to_owned())),
         }
         .into(),
-    ]
+    ]);
+    records
 }

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 
-use super::{ApiError, DecisionContext, MESSAGES_PER_ANSWER_MAX, topic_name::invalid_topic_name};
+use super::{
+    ApiError, ConfigTarget, DecisionContext, MESSAGES_PER_ANSWER_MAX,
+    topic_name::invalid_topic_name,
+};
 use crate::{
     config::{
         ConfigKey, ConfigSource, Layers, OverrideMap, SynonymValue, UpdateMode, broker_key,
+        group_keys::{GROUP_KEYS, group_synonym, group_value},
         topic_keys, topic_synonyms,
     },
     controller::{
-        image::{MetadataImage, ResourceKind},
+        image::MetadataImage,
         messages::{
             DescribeConfigsRequestData, DescribeConfigsResource, DescribeConfigsResourceResult,
             DescribeConfigsResponseData, DescribeConfigsResult, DescribeConfigsSynonym, ErrorCode,
@@ -26,10 +30,10 @@ const REPEATS_MAX: u32 = 100;
 /// Kafka's number of a type that it does not know.
 const TYPE_UNKNOWN: i8 = 0;
 
-/// Resource types of Kafka's that are not kept here: broker loggers, client metrics, groups.
-const OTHER_TYPES: [i8; 3] = [8, 16, 32];
+/// Kafka's number of the source `DYNAMIC_GROUP_CONFIG`.
+const SOURCE_GROUP: i8 = 8;
 
-/// Describes configs of topics and of this broker.
+/// Describes configs of topics, of groups and of this broker.
 #[must_use]
 pub fn describe_configs(
     image: &MetadataImage,
@@ -37,8 +41,8 @@ pub fn describe_configs(
     request: &DescribeConfigsRequestData,
 ) -> DescribeConfigsResponseData {
     let known = |resource: &DescribeConfigsResource| {
-        ResourceKind::from_code(resource.resource_type).is_some()
-            || OTHER_TYPES.contains(&resource.resource_type)
+        ConfigTarget::from_code(resource.resource_type).is_some()
+            || ConfigTarget::OTHER_CODES.contains(&resource.resource_type)
     };
     // Kafka throws the whole request away for one type that it does not know.
     let results = if request.resources.iter().all(known) {
@@ -54,7 +58,7 @@ pub fn describe_configs(
         let resources = request.resources.iter().filter(|resource| {
             let name = resource.resource_name.as_str();
             let is_broker =
-                ResourceKind::from_code(resource.resource_type) == Some(ResourceKind::Broker);
+                ConfigTarget::from_code(resource.resource_type) == Some(ConfigTarget::Broker);
             let number = name.parse::<i32>().ok().filter(|_| is_broker);
             let name = number.map_or_else(|| name.to_owned(), |number| number.to_string());
             let is_new = seen.insert((resource.resource_type, name));
@@ -106,10 +110,11 @@ struct Description<'request> {
 impl Description<'_> {
     fn resource(&self, resource: &DescribeConfigsResource) -> DescribeConfigsResult {
         let name = resource.resource_name.as_str();
-        let described = match ResourceKind::from_code(resource.resource_type) {
-            Some(ResourceKind::Topic) => self.topic(resource, name),
-            Some(ResourceKind::Broker) if name.is_empty() => Ok(self.all_brokers(resource)),
-            Some(ResourceKind::Broker) => self.broker(resource, name),
+        let described = match ConfigTarget::from_code(resource.resource_type) {
+            Some(ConfigTarget::Topic) => self.topic(resource, name),
+            Some(ConfigTarget::Broker) if name.is_empty() => Ok(self.all_brokers(resource)),
+            Some(ConfigTarget::Broker) => self.broker(resource, name),
+            Some(ConfigTarget::Group) => self.group(resource, name),
             None => {
                 let message = format!("Unsupported resource type: {}", resource.resource_type);
                 Err(ApiError::new(ErrorCode::InvalidRequest, message))
@@ -178,6 +183,45 @@ impl Description<'_> {
             );
         }
         self.entry(name, value, Some(key), &synonyms, false)
+    }
+
+    fn group(
+        &self,
+        resource: &DescribeConfigsResource,
+        group_id: &str,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
+        if group_id.is_empty() {
+            return Err(ApiError::new(
+                ErrorCode::InvalidRequest,
+                "Group name must not be empty",
+            ));
+        }
+        let overrides = self.image.group_configs(group_id);
+        let wanted = Wanted::of(resource);
+        let shown = GROUP_KEYS.iter().filter(|key| wanted.has(key.name()));
+        Ok(shown.map(|key| self.group_entry(key, overrides)).collect())
+    }
+
+    fn group_entry(
+        &self,
+        key: &ConfigKey,
+        overrides: &OverrideMap,
+    ) -> DescribeConfigsResourceResult {
+        let name = key.name();
+        let value = group_value(&self.layers, overrides, name).map(|value| value.to_string());
+        let synonyms = self.layers.broker_synonyms(&group_synonym(name), false);
+        let mut entry = self.entry(name, value, Some(key), &synonyms, false);
+        if overrides.contains_key(name) {
+            entry.config_source = SOURCE_GROUP;
+            if self.synonyms {
+                let own = DescribeConfigsSynonym::default()
+                    .with_name(entry.name.clone())
+                    .with_value(entry.value.clone())
+                    .with_source(SOURCE_GROUP);
+                entry.synonyms.insert(0, own);
+            }
+        }
+        entry
     }
 
     fn broker(

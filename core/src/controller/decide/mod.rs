@@ -9,6 +9,7 @@ mod alter_partition;
 mod auto_create;
 mod bootstrap;
 mod brokers;
+mod config_target;
 mod create_partitions;
 mod create_topics;
 mod delete_topics;
@@ -17,10 +18,13 @@ mod elect_leaders;
 mod election;
 mod partitions;
 mod placement;
+mod producer_ids;
 mod registration;
+mod replace_configs;
 mod sweep;
 mod topic_name;
 mod topic_rules;
+mod update_features;
 
 pub use self::{
     alter_configs::alter_configs,
@@ -36,6 +40,12 @@ pub use self::{
     registration::{RegistrationStep, register_broker},
     sweep::{SLICE_PARTITIONS_MAX, Slice, Sweep, sweep_slice},
     topic_name::{INTERNAL_TOPICS, invalid_topic_name, is_internal_topic},
+};
+
+pub(crate) use self::{config_target::ConfigTarget, replace_configs::legacy_result};
+pub(super) use self::{
+    producer_ids::allocate_producer_ids, replace_configs::replace_configs,
+    update_features::update_features,
 };
 
 use super::{

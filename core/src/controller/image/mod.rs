@@ -23,7 +23,8 @@ pub use self::{
 
 use self::{cluster::Brokers, configs::Configs, topics::Topics};
 use super::records::{
-    ConfigV1, METADATA_VERSION, METADATA_VERSION_MAX, PartitionChangeV1, Record, TopicV1, VoterV1,
+    ConfigV1, GroupConfigV1, METADATA_VERSION, METADATA_VERSION_MAX, PartitionChangeV1, Record,
+    TopicV1, VoterV1,
 };
 use crate::{
     config::{Layers, OverrideMap, StaticConfig},
@@ -88,6 +89,16 @@ pub enum ReplayError {
         /// The cluster's level.
         level: u16,
     },
+    /// A record precedes the feature level that enables it.
+    #[error(
+        "metadata record of type {kind} needs {METADATA_VERSION} {level}, which is not finalized"
+    )]
+    NotEnabled {
+        /// The record's type.
+        kind: u16,
+        /// The level that it needs.
+        level: u16,
+    },
     /// The cluster has another id already.
     #[error("the metadata log names cluster {found}, but this is cluster {own}")]
     ClusterId {
@@ -144,6 +155,7 @@ pub struct MetadataImage {
     topics: Topics,
     configs: Configs,
     group_configs: BTreeMap<String, OverrideMap>,
+    next_producer_id: i64,
 }
 
 impl MetadataImage {
@@ -158,6 +170,14 @@ impl MetadataImage {
     /// # Errors
     /// If the record does not fit: the log, the snapshot or this build is wrong, and the image is as it was.
     pub fn replay(&mut self, record: &Record) -> Result<Change, ReplayError> {
+        // The active controller replays each record before it appends it, so this also gates every write. An empty log is at level 1.
+        let level = record.metadata_version();
+        if level > 1 && level > self.feature_level(METADATA_VERSION) {
+            return Err(ReplayError::NotEnabled {
+                kind: record.kind(),
+                level,
+            });
+        }
         match record {
             Record::NoOp(_) => Ok(Change::None),
             Record::FeatureLevel(record) => self.replay_feature_level(&record.name, record.level),
@@ -196,6 +216,14 @@ impl MetadataImage {
             Record::PartitionChange(record) => self.replay_partition_change(record),
             Record::RemoveTopic(record) => self.replay_remove_topic(record.topic_id),
             Record::Config(record) => self.replay_config(record),
+            Record::GroupConfig(record) => {
+                self.replay_group_config(record);
+                Ok(Change::None)
+            }
+            Record::ProducerIds(record) => {
+                self.next_producer_id = record.next_producer_id;
+                Ok(Change::None)
+            }
             Record::ClearElr(record) => {
                 let cleared = self.topics.clear_elr(record.topic_name.as_deref());
                 Ok(Change::ElrCleared(cleared))
@@ -248,6 +276,20 @@ impl MetadataImage {
         };
         self.configs.set(resource.clone(), record);
         Ok(Change::Config(resource))
+    }
+
+    fn replay_group_config(&mut self, record: &GroupConfigV1) {
+        let configs = self
+            .group_configs
+            .entry(record.group_id.clone())
+            .or_default();
+        match &record.value {
+            Some(value) => configs.insert(record.name.clone(), value.clone()),
+            None => configs.remove(&record.name),
+        };
+        if configs.is_empty() {
+            self.group_configs.remove(&record.group_id);
+        }
     }
 
     fn replay_feature_level(&mut self, name: &str, level: u16) -> Result<Change, ReplayError> {
@@ -423,6 +465,16 @@ impl MetadataImage {
         self.group_configs
             .get(group_id)
             .unwrap_or(&configs::NO_CONFIGS)
+    }
+
+    /// Lists the groups that have configs.
+    pub(crate) fn configured_groups(&self) -> impl Iterator<Item = &str> {
+        self.group_configs.keys().map(String::as_str)
+    }
+
+    /// Returns the first producer id that is not allocated.
+    pub(crate) const fn next_producer_id(&self) -> i64 {
+        self.next_producer_id
     }
 
     /// Returns the layers that a broker's values come from.

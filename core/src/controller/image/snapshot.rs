@@ -2,7 +2,8 @@
 
 use super::MetadataImage;
 use crate::controller::records::{
-    ClusterIdV1, ConfigV1, FeatureLevelV1, METADATA_VERSION, Record, TopicV1, VotersV1,
+    ClusterIdV1, ConfigV1, FeatureLevelV1, GroupConfigV1, METADATA_VERSION, ProducerIdsV1, Record,
+    TopicV1, VotersV1,
 };
 
 impl MetadataImage {
@@ -74,6 +75,23 @@ impl MetadataImage {
             );
             for (number, partition) in (0..).zip(topic.partitions()) {
                 emit(partition.to_record(topic.id(), number).into());
+            }
+        }
+        self.for_each_config(emit);
+        let next_producer_id = self.next_producer_id;
+        if next_producer_id > 0 {
+            emit(ProducerIdsV1 { next_producer_id }.into());
+        }
+    }
+
+    fn for_each_config(&self, emit: &mut dyn FnMut(Record)) {
+        for (group_id, configs) in &self.group_configs {
+            for (name, value) in configs {
+                emit(Record::GroupConfig(GroupConfigV1 {
+                    group_id: group_id.clone(),
+                    name: name.clone(),
+                    value: Some(value.clone()),
+                }));
             }
         }
         for (resource, configs) in self.configs.all() {

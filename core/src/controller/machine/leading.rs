@@ -5,13 +5,15 @@ use std::collections::VecDeque;
 use super::work::WorkQueue;
 use crate::{
     controller::{
+        AnyReply,
         batch_size::{BatchSize, split},
         image::{Change, MetadataImage, ReplayError},
         records::{NoOpV1, Record},
-        request::{ControllerOutput, ControllerReply, Ticket},
+        request::{ControllerOutput, Ticket},
         sessions::Sessions,
     },
     ids::{Epoch, Offset},
+    protocol::ResponseBody,
     time::Instant,
 };
 
@@ -34,7 +36,7 @@ pub(super) struct Leading {
     /// The number of batches, from the front, that the quorum has appended.
     appended: usize,
     /// Replies with the offset that must be committed first: all records below it.
-    parked: VecDeque<(Offset, Ticket, ControllerReply)>,
+    parked: VecDeque<(Offset, Ticket, AnyReply)>,
 }
 
 impl Leading {
@@ -118,8 +120,8 @@ impl Leading {
     }
 
     /// Keeps a reply until all that has been decided so far is committed.
-    pub(super) fn park(&mut self, ticket: Ticket, reply: ControllerReply) {
-        self.parked.push_back((self.log_end, ticket, reply));
+    pub(super) fn park(&mut self, ticket: Ticket, reply: impl Into<AnyReply>) {
+        self.parked.push_back((self.log_end, ticket, reply.into()));
     }
 
     /// Notes that the quorum appended the oldest batch it had not appended yet.
@@ -159,6 +161,7 @@ impl Leading {
         &mut self,
         committed_end: Offset,
         outputs: &mut VecDeque<ControllerOutput>,
+        responses: &mut VecDeque<(Ticket, ResponseBody)>,
     ) {
         // Without a batch in flight everything decided is committed, whatever control records stand around it.
         let is_settled = self.batches.is_empty() && self.open.is_empty();
@@ -167,7 +170,12 @@ impl Leading {
                 return;
             }
             if let Some((_, ticket, reply)) = self.parked.pop_front() {
-                outputs.push_back(ControllerOutput::Reply(ticket, reply));
+                match reply {
+                    AnyReply::Public(reply) => {
+                        outputs.push_back(ControllerOutput::Reply(ticket, reply))
+                    }
+                    AnyReply::Response(body) => responses.push_back((ticket, body)),
+                }
             }
         }
     }

@@ -27,21 +27,25 @@ use rand_chacha::ChaCha12Rng;
 
 use self::{leading::Leading, work::WorkQueue};
 use super::{
+    AnyReply, AnyRequest,
     batch_size::BatchSize,
     decide::{
-        Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, alter_configs, alter_partition,
-        auto_create_topics, create_partitions, create_topics, delete_topics, elect_leaders,
+        Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, allocate_producer_ids, alter_configs,
+        alter_partition, auto_create_topics, create_partitions, create_topics, delete_topics,
+        elect_leaders, replace_configs, update_features,
     },
+    features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
     messages::{AlterPartitionResponseData, ErrorCode},
-    records::Record,
+    records::{ProducerIdsV1, Record},
     refusal,
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},
 };
 use crate::{
     config::{BrokerSettings, StaticConfig},
     ids::{Epoch, NodeId, Offset},
-    planted::PlantedSet,
+    planted::{Planted, PlantedSet},
+    protocol::ResponseBody,
     time::Instant,
 };
 
@@ -59,6 +63,8 @@ pub struct Controller {
     committed_end: Offset,
     leading: Option<Leading>,
     outputs: VecDeque<ControllerOutput>,
+    /// Committed replies that a [`ControllerOutput`] cannot carry.
+    responses: VecDeque<(Ticket, ResponseBody)>,
     planted: PlantedSet,
 }
 
@@ -74,6 +80,7 @@ impl Controller {
             committed_end: 0,
             leading: None,
             outputs: VecDeque::new(),
+            responses: VecDeque::new(),
             planted: PlantedSet::NONE,
         }
     }
@@ -137,7 +144,11 @@ impl Controller {
             self.leading.is_none(),
             "a leader resigns before it leads again"
         );
-        let speculative = self.committed.clone();
+        let mut speculative = self.committed.clone();
+        if self.planted.has(Planted::B57) {
+            let next_producer_id = 0;
+            let _ = speculative.replay(&ProducerIdsV1 { next_producer_id }.into());
+        }
         let expires = self.session_end(now);
         let work = WorkQueue::begin(now, &speculative, &self.settings());
         self.leading = Some(Leading::begin(epoch, speculative, log_end, expires, work));
@@ -188,6 +199,49 @@ impl Controller {
         self.work(now);
     }
 
+    /// Decides on a request of any API. Only `UpdateFeatures` reads `voters`, which must then list every other voter.
+    pub(crate) fn handle_any(
+        &mut self,
+        now: Instant,
+        ticket: Ticket,
+        request: AnyRequest,
+        voters: &VoterFeatures,
+    ) {
+        let Some(image) = self.speculative() else {
+            let reply = ControllerOutput::Reply(ticket, ControllerReply::NotController);
+            return self.outputs.push_back(reply);
+        };
+        let mut decision = match request {
+            AnyRequest::Public(request) => return self.handle(now, ticket, request),
+            AnyRequest::AllocateProducerIds(ref data) => {
+                allocate_producer_ids(image, data).map(AnyReply::response)
+            }
+            AnyRequest::ReplaceConfigs(ref data) => {
+                replace_configs(image, &self.context(), data).map(AnyReply::response)
+            }
+            AnyRequest::UpdateFeatures(ref data, _) => {
+                update_features(image, self.node_id, voters, data).map(AnyReply::response)
+            }
+        };
+        if !BatchSize::of(&decision.records).fits() {
+            decision = Decision::answer(
+                request.rejected(ErrorCode::PolicyViolation, Some(EXCESSIVELY_LARGE)),
+            );
+        }
+        self.adopt(ticket, decision);
+        self.work(now);
+    }
+
+    /// Returns the next committed [`AnyReply::Response`].
+    pub(crate) fn poll_response(&mut self) -> Option<(Ticket, ResponseBody)> {
+        self.responses.pop_front()
+    }
+
+    /// Returns the image with all decisions, committed or not, while this node leads.
+    pub(crate) fn speculative(&self) -> Option<&MetadataImage> {
+        self.leading.as_ref().map(|leading| &leading.speculative)
+    }
+
     /// Hands out records that no request asked for, such as the first ones of a cluster.
     pub fn append_own(&mut self, records: Vec<Record>) {
         if let Some(leading) = &mut self.leading {
@@ -224,7 +278,7 @@ impl Controller {
         };
         let changes = leading.commit(end, &mut self.committed)?;
         self.committed_end = self.committed_end.max(end);
-        leading.release(self.committed_end, &mut self.outputs);
+        leading.release(self.committed_end, &mut self.outputs, &mut self.responses);
         Ok(changes)
     }
 
@@ -306,7 +360,7 @@ impl Controller {
     }
 
     /// Makes a decision come true, and keeps its reply until that is committed.
-    fn adopt(&mut self, ticket: Ticket, decision: Decision<ControllerReply>) {
+    fn adopt(&mut self, ticket: Ticket, decision: Decision<impl Into<AnyReply>>) {
         let Some(leading) = &mut self.leading else {
             return;
         };

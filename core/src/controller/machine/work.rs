@@ -190,7 +190,7 @@ impl Controller {
         if let Some(leading) = &mut self.leading {
             leading.work.since = now;
             leading.hand_out(&mut self.outputs);
-            leading.release(self.committed_end, &mut self.outputs);
+            leading.release(self.committed_end, &mut self.outputs, &mut self.responses);
         }
     }
 

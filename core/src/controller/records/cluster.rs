@@ -125,3 +125,23 @@ pub struct ConfigV1 {
     /// Its value.
     pub value: Option<String>,
 }
+
+/// Allocates the producer ids below `next_producer_id` that no earlier record allocated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProducerIdsV1 {
+    /// The first id of the next block.
+    pub next_producer_id: i64,
+}
+
+/// One config of one group; no value removes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct GroupConfigV1 {
+    /// The group, which need not exist.
+    pub group_id: String,
+    /// The config.
+    pub name: String,
+    /// Its value.
+    pub value: Option<String>,
+}

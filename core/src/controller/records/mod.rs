@@ -12,7 +12,8 @@ mod topics;
 pub use self::{
     cluster::{
         BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1, FeatureLevelV1,
-        FeatureRangeV1, NoOpV1, RegisterBrokerV1, UnregisterBrokerV1, VoterV1, VotersV1,
+        FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1, UnregisterBrokerV1,
+        VoterV1, VotersV1,
     },
     topics::{ClearElrV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1},
 };
@@ -169,6 +170,10 @@ records! {
     Config(ConfigV1) = 12 v 1 level 1,
     /// Eligible leader replicas are forgotten.
     ClearElr(ClearElrV1) = 13 v 1 level 1,
+    /// A block of producer ids is allocated.
+    ProducerIds(ProducerIdsV1) = 14 v 1 level 2,
+    /// A group config is set or removed.
+    GroupConfig(GroupConfigV1) = 15 v 1 level 2,
 }
 
 #[cfg(test)]

@@ -112,6 +112,16 @@ fn topic_samples() -> Vec<Record> {
         }
         .into(),
         ClearElrV1 { topic_name: None }.into(),
+        ProducerIdsV1 {
+            next_producer_id: 1000,
+        }
+        .into(),
+        GroupConfigV1 {
+            group_id: "g".into(),
+            name: "n".into(),
+            value: Some("5".into()),
+        }
+        .into(),
     ]
 }
 

@@ -25,6 +25,7 @@ pub(super) fn run(args: &DevArgs) -> ExitCode {
 
 fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
     let settings = [
+        ("seedlog.features.auto.upgrade.enable", "true".to_owned()),
         ("listeners", format!("PLAINTEXT://{}", args.listen)),
         ("log.dirs", args.data.clone()),
     ];

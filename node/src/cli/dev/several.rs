@@ -128,6 +128,7 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
     let in_sync = if replicas < REPLICAS { 1 } else { IN_SYNC };
     let settings = [
         ("process.roles", "broker,controller".to_owned()),
+        ("seedlog.features.auto.upgrade.enable", "true".to_owned()),
         ("node.id", number.to_string()),
         (
             "listeners",

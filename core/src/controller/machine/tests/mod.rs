@@ -229,7 +229,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
     let feature = |name| BrokerFeature {
         name: wire_string(name),
         min_supported_version: 0,
-        max_supported_version: 1,
+        max_supported_version: 2,
         ..BrokerFeature::default()
     };
     BrokerRegistrationRequestData {
@@ -238,6 +238,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
         incarnation_id: wire_uuid(Uuid([incarnation; 16])),
         features: vec![
             feature(METADATA_VERSION),
+            feature("group.version"),
             feature(ELIGIBLE_LEADER_REPLICAS_VERSION),
         ],
         log_dirs: vec![wire_uuid(Uuid([u8::try_from(id).unwrap(); 16]))],

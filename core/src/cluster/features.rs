@@ -1,0 +1,177 @@
+//! Sets feature levels: at bootstrap, on `UpdateFeatures` and in an automatic upgrade. Each first waits for a probe of the voters.
+
+use bytes::Bytes;
+
+use super::{
+    Cluster, ClusterConfig, ClusterEvent, ErrandId, encode, founding, raft_context,
+    voter_probe::VoterProbe,
+};
+use crate::{
+    controller::{
+        AnyRequest, Capability, Ticket,
+        features::{FEATURES, VoterFeatures, highest_common_levels},
+        image::MetadataImage,
+        records::{METADATA_VERSION, METADATA_VERSION_MAX, Record},
+    },
+    event::Event,
+    ids::Uuid,
+    peer::CallError,
+    protocol::{
+        ApiKey,
+        messages::{ApiVersionsResponseData, FinalizedFeatureKey, SupportedFeatureKey},
+    },
+    storage::StorageQueue,
+    time::{Instant, Now},
+};
+
+const AUTO_UPGRADE: &str = "seedlog.features.auto.upgrade.enable";
+
+/// The minimum time between probes that no client waits for. The quorum's fetches wake the leader, so this needs no deadline.
+const PROBE_BACKOFF_MS: u64 = 100;
+
+/// The changes of feature levels that wait for a probe.
+#[derive(Debug)]
+pub(super) struct FeatureUpdates {
+    probe: Option<VoterProbe>,
+    next_probe: Instant,
+    requests: Vec<(Ticket, AnyRequest)>,
+    /// The first records of a new cluster, without feature levels.
+    bootstrap_records: Vec<Record>,
+    auto_upgrade: bool,
+}
+
+impl FeatureUpdates {
+    pub(super) fn new(config: &ClusterConfig<'_>, cluster_id: Uuid) -> Self {
+        let mut bootstrap_records = founding::first_records(config, cluster_id);
+        bootstrap_records.retain(|record| !matches!(record, Record::FeatureLevel(_)));
+        let auto_upgrade = MetadataImage::new()
+            .layers(config.fixed, config.broker.node_id)
+            .broker_value(AUTO_UPGRADE)
+            .text;
+        Self {
+            probe: None,
+            next_probe: Instant::ORIGIN,
+            requests: Vec::new(),
+            bootstrap_records,
+            auto_upgrade: auto_upgrade.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
+        }
+    }
+
+    /// Takes the outcome of a call; returns false if the call is not a probe.
+    pub(super) fn on_response(&mut self, id: ErrandId, outcome: &Result<Bytes, CallError>) -> bool {
+        self.probe
+            .as_mut()
+            .is_some_and(|probe| probe.on_response(id, outcome))
+    }
+}
+
+impl Cluster {
+    /// Passes a request to this node's controller; `UpdateFeatures` waits for a probe.
+    pub(super) fn decide_here(&mut self, now: Now, ticket: Ticket, request: AnyRequest) {
+        if matches!(request, AnyRequest::UpdateFeatures(..))
+            && self.controller.leading_epoch().is_some()
+        {
+            self.features.requests.push((ticket, request));
+        } else {
+            self.controller
+                .handle_any(now.instant, ticket, request, &VoterFeatures::new());
+        }
+    }
+
+    /// Starts a probe that is due or acts on a complete one; returns whether it did either.
+    pub(super) fn advance_features(&mut self, now: Now, storage: &mut StorageQueue) -> bool {
+        if let Some(probe) = self.features.probe.take_if(|probe| probe.is_complete()) {
+            self.features.next_probe = now.instant.plus_millis(PROBE_BACKOFF_MS);
+            self.on_probed(now, storage, &probe.into_features());
+            return true;
+        }
+        if self.features.probe.is_some() || !self.is_probe_due(now.instant) {
+            return false;
+        }
+        let probe = self.features.probe.insert(VoterProbe::default());
+        let voters = self.raft.voters().iter().map(|voter| voter.id);
+        for voter in voters.filter(|voter| *voter != self.node_id) {
+            let id = self.errands.next_id();
+            let call = probe.request(id, voter, self.quorum_timeout_ms);
+            self.events
+                .push_back(ClusterEvent::CallController(voter, id, call));
+        }
+        true
+    }
+
+    fn is_probe_due(&self, now: Instant) -> bool {
+        let brokers_allow_upgrade = || !self.auto_upgrade(&VoterFeatures::new()).is_empty();
+        !self.features.requests.is_empty()
+            || self.features.next_probe <= now
+                && (self.raft.awaits_bootstrap() || brokers_allow_upgrade())
+    }
+
+    fn on_probed(&mut self, now: Now, storage: &mut StorageQueue, voters: &VoterFeatures) {
+        for (ticket, request) in std::mem::take(&mut self.features.requests) {
+            self.controller
+                .handle_any(now.instant, ticket, request, voters);
+        }
+        self.controller.append_own(self.auto_upgrade(voters));
+        if self.raft.awaits_bootstrap() && voters.values().all(Option::is_some) {
+            let mut records = highest_common_levels(&MetadataImage::new(), voters);
+            records.append(&mut self.features.bootstrap_records);
+            let mut context = raft_context(self.planted, now, storage);
+            match encode(&records) {
+                Ok(records) => self.raft.bootstrap(&mut context, records),
+                Err(message) => self.events.push_back(ClusterEvent::Fatal(message)),
+            }
+        }
+    }
+
+    /// Returns the records of an automatic upgrade. There is none at the newest metadata version, so a disabled feature stays disabled.
+    fn auto_upgrade(&self, voters: &VoterFeatures) -> Vec<Record> {
+        match self.controller.speculative() {
+            Some(image) if self.features.auto_upgrade && is_outdated(image) => {
+                highest_common_levels(image, voters)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Adds the supported and finalized features to an ApiVersions response.
+    pub(crate) fn advertise_features(&self, response: &mut ApiVersionsResponseData) {
+        // Some clients use idempotence exactly when this API is listed. They must keep working until the upgrade is finalized.
+        if !self.image().supports(Capability::ProducerIds) {
+            response
+                .api_keys
+                .retain(|api| api.api_key != ApiKey::InitProducerId.key());
+        }
+        let supported = FEATURES.iter().map(|feature| {
+            SupportedFeatureKey::default()
+                .with_name(feature.name.to_owned().into())
+                .with_min_version(feature.min.cast_signed())
+                .with_max_version(feature.max.cast_signed())
+        });
+        let finalized = self.image().features().iter().map(|(name, level)| {
+            FinalizedFeatureKey::default()
+                .with_name(name.clone().into())
+                .with_min_version_level(level.cast_signed())
+                .with_max_version_level(level.cast_signed())
+        });
+        response.supported_features = supported.collect();
+        response.finalized_features = finalized.collect();
+        response.finalized_features_epoch = self.controller.committed_end() - 1;
+    }
+
+    /// Tells the operator that an upgrade is not finalized.
+    pub(super) fn warn_if_not_finalized(&mut self) {
+        if is_outdated(self.image()) && !self.features.auto_upgrade {
+            let message = format!(
+                "the cluster is at {METADATA_VERSION}={} and this release supports {METADATA_VERSION_MAX}: idempotent producers and \
+                 consumer groups are disabled; upgrade every node, then run `seedlog cluster upgrade`",
+                self.image().feature_level(METADATA_VERSION)
+            );
+            self.events
+                .push_back(ClusterEvent::Told(Event::QuorumWarning { message }));
+        }
+    }
+}
+
+fn is_outdated(image: &MetadataImage) -> bool {
+    (1..METADATA_VERSION_MAX).contains(&image.feature_level(METADATA_VERSION))
+}

@@ -1,0 +1,78 @@
+//! All requests to the controller. [`ControllerRequest`] and [`ControllerReply`] are public and exhaustive, so new APIs go here.
+
+use super::{ControllerReply, ControllerRequest, messages::wire_string, refusal};
+use crate::protocol::{
+    ErrorCode, ResponseBody,
+    messages::{
+        AllocateProducerIdsRequestData, AllocateProducerIdsResponseData, AlterConfigsRequestData,
+        AlterConfigsResponseData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
+        alter_configs_response::AlterConfigsResourceResponse,
+    },
+};
+
+/// A request that only the active controller may decide on.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum AnyRequest {
+    Public(ControllerRequest),
+    AllocateProducerIds(AllocateProducerIdsRequestData),
+    /// The non-incremental `AlterConfigs`.
+    ReplaceConfigs(AlterConfigsRequestData),
+    /// With the version that it came in.
+    UpdateFeatures(UpdateFeaturesRequestData, i16),
+}
+
+/// The reply to an [`AnyRequest`].
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum AnyReply {
+    /// To [`AnyRequest::Public`]; `NotController` to any request.
+    Public(ControllerReply),
+    Response(ResponseBody),
+}
+
+impl From<ControllerRequest> for AnyRequest {
+    fn from(request: ControllerRequest) -> Self {
+        Self::Public(request)
+    }
+}
+
+impl From<ControllerReply> for AnyReply {
+    fn from(reply: ControllerReply) -> Self {
+        Self::Public(reply)
+    }
+}
+
+impl AnyReply {
+    pub(crate) fn response(body: impl Into<ResponseBody>) -> Self {
+        Self::Response(body.into())
+    }
+}
+
+impl AnyRequest {
+    /// Returns the reply that fails the whole request.
+    pub(crate) fn rejected(&self, error: ErrorCode, message: Option<&str>) -> AnyReply {
+        let (code, text) = (error.code(), message.map(wire_string));
+        match self {
+            Self::Public(request) => refusal::refused(request, error, message).into(),
+            Self::AllocateProducerIds(_) => {
+                AnyReply::response(AllocateProducerIdsResponseData::default().with_error_code(code))
+            }
+            Self::ReplaceConfigs(request) => {
+                let results = request.resources.iter().map(|resource| {
+                    AlterConfigsResourceResponse::default()
+                        .with_error_code(code)
+                        .with_error_message(text.clone())
+                        .with_resource_type(resource.resource_type)
+                        .with_resource_name(resource.resource_name.clone())
+                });
+                AnyReply::response(
+                    AlterConfigsResponseData::default().with_responses(results.collect()),
+                )
+            }
+            Self::UpdateFeatures(..) => AnyReply::response(
+                UpdateFeaturesResponseData::default()
+                    .with_error_code(code)
+                    .with_error_message(text),
+            ),
+        }
+    }
+}
