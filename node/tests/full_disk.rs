@@ -2,7 +2,7 @@
 //! something is deleted, without help from outside.
 //!
 //! Run it with `cargo test -p seedlog --test full_disk`. It starts itself again in a namespace in which it may mount a small file
-//! system of its own; where the system allows nobody that, it says so and shows nothing.
+//! system of its own; it fails if user namespaces are unavailable.
 
 use std::{
     fs,
@@ -42,10 +42,10 @@ fn main() {
     let may_mount = mount("true")
         .output()
         .is_ok_and(|tried| tried.status.success());
-    if !may_mount {
-        println!("not run: this system lets nobody mount a file system of his own");
-        return;
-    }
+    assert!(
+        may_mount,
+        "cannot mount a tmpfs: this test needs unshare and user namespaces"
+    );
     let own = std::env::current_exe().expect("this program has a path");
     let status = mount("exec \"$1\"")
         .arg(own)
