@@ -177,6 +177,17 @@ pub enum Event {
         /// The new in-sync replicas.
         isr: Vec<NodeId>,
     },
+    /// Accompanies [`Self::IsrProposed`] with the ISR that the proposal replaces.
+    IsrChanging {
+        /// The partition.
+        partition: TopicPartition,
+        /// The leader epoch.
+        epoch: Epoch,
+        /// The committed ISR.
+        from: Vec<NodeId>,
+        /// The proposed ISR.
+        to: Vec<NodeId>,
+    },
     /// The controller refused a change of the in-sync replicas that a leader asked for; it may have made that change already.
     IsrRefused {
         /// The partition.
@@ -263,8 +274,8 @@ pub enum OfflineReason {
 impl fmt::Display for OfflineReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damaged => f.write_str("bytes known to be synced are damaged"),
-            Self::Missing => f.write_str("bytes known to be synced are missing"),
+            Self::Damaged => f.write_str("fsynced data is corrupt"),
+            Self::Missing => f.write_str("fsynced data is missing"),
             Self::Fault(fault) => fault.fmt(f),
         }
     }
@@ -274,13 +285,13 @@ impl fmt::Display for OfflineReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadFault {
     /// The bytes are no whole batch, or its checksum does not fit.
-    #[error("the bytes at offset {at} are no valid batch")]
+    #[error("invalid batch at offset {at}")]
     Invalid {
         /// Where the batch should have been.
         at: Offset,
     },
     /// A batch does not continue the log.
-    #[error("a batch at offset {found} does not continue the log at {expected}")]
+    #[error("batch starts at offset {found}, expected {expected}")]
     Unordered {
         /// The log end.
         expected: Offset,
@@ -288,7 +299,7 @@ pub enum PayloadFault {
         found: Offset,
     },
     /// A batch is of an epoch that cannot stand here.
-    #[error("a batch of epoch {found} cannot stand at offset {at}")]
+    #[error("unexpected leader epoch {found} at offset {at}")]
     Epoch {
         /// The batch's base offset.
         at: Offset,

@@ -35,7 +35,7 @@ pub fn start() {
         logs.with_ansi(colours).with_target(false).try_init()
     };
     if let Err(error) = started {
-        eprintln!("seedlog: logs were started already: {error}");
+        eprintln!("seedlog: logging is already initialised: {error}");
     }
 }
 
@@ -53,7 +53,7 @@ pub fn log(event: &Event) {
             end,
             recovered: true,
         } => {
-            tracing::info!(%partition, start, end, "log opened after reading past its recovery point")
+            tracing::info!(%partition, start, end, "log recovered")
         }
         Event::LogOpened {
             partition,
@@ -69,10 +69,10 @@ pub fn log(event: &Event) {
             end,
         } => tracing::warn!(
             %partition, %file, at, bytes, end,
-            "cut a torn tail that was never known to be synced"
+            "truncated a torn write above the flushed offset"
         ),
         Event::IndexRebuilt { partition, file } => {
-            tracing::warn!(%partition, %file, "built an index again: it was missing or wrong");
+            tracing::warn!(%partition, %file, "rebuilt a missing or corrupt index");
         }
         Event::PartitionOffline {
             partition,
@@ -82,16 +82,16 @@ pub fn log(event: &Event) {
         } => tracing::error!(%partition, %file, at, %reason, "partition is offline"),
         Event::CoordinatorWanted { client } => tracing::warn!(
             %client,
-            "a client wants a consumer group or transactions, which this release does not have; let consumers assign partitions themselves"
+            "a client requested a coordinator type that is not available"
         ),
         Event::ConfigWithoutEffect { topic, name } => tracing::warn!(
             topic,
             config = name,
-            "a config was set that has no effect in this release"
+            "topic config has no effect in this release"
         ),
         Event::DiskFull { partition, file } => tracing::error!(
             %partition, %file,
-            "no space left on the disk: records are refused until there is; shorten retention, delete records or topics, or add space"
+            "no space left on the disk: rejecting writes; shorten retention, delete records or topics, or add space"
         ),
         Event::FolderPutAside {
             partition,
@@ -101,7 +101,7 @@ pub fn log(event: &Event) {
             let topic_id = topic_id.map(tracing::field::display);
             tracing::warn!(
                 %partition, %folder, topic_id,
-                "put aside the folder of a topic that was deleted: remove it when nobody misses it"
+                "renamed the stray directory of a deleted topic; remove it if its data is not needed"
             );
         }
         Event::SegmentRolled { partition, base } => {
@@ -111,19 +111,19 @@ pub fn log(event: &Event) {
             partition,
             start,
             reason,
-        } => tracing::info!(%partition, start, ?reason, "log start moved"),
-        Event::BecameController { epoch } => tracing::info!(%epoch, "is the active controller"),
+        } => tracing::info!(%partition, start, ?reason, "log start offset advanced"),
+        Event::BecameController { epoch } => tracing::info!(%epoch, "became active controller"),
         Event::BecameLeader {
             partition,
             epoch,
             start,
-        } => tracing::debug!(%partition, %epoch, start, "leads a partition"),
+        } => tracing::debug!(%partition, %epoch, start, "became leader"),
         Event::BecameFollower {
             partition,
             epoch,
             leader,
             end,
-        } => tracing::debug!(%partition, %epoch, %leader, end, "follows the leader of a partition"),
+        } => tracing::debug!(%partition, %epoch, %leader, end, "became follower"),
         Event::PartitionChanged {
             partition,
             topic_id,
@@ -133,7 +133,17 @@ pub fn log(event: &Event) {
             isr,
         } => tracing::debug!(
             %partition, %topic_id, partition_epoch, ?leader, %epoch, isr = %ids(isr),
-            "a partition changed"
+            "partition state changed"
+        ),
+        Event::LogDiverged {
+            partition,
+            epoch,
+            end,
+            to,
+            high_watermark,
+        } if to >= end => tracing::debug!(
+            %partition, %epoch, end, to, high_watermark,
+            "aligning log with the leader: no diverging records"
         ),
         Event::LogDiverged {
             partition,
@@ -143,26 +153,38 @@ pub fn log(event: &Event) {
             high_watermark,
         } => tracing::warn!(
             %partition, %epoch, end, to, high_watermark,
-            "cuts what the leader does not have"
+            "truncating log: diverged from the leader"
         ),
-        Event::IsrProposed {
+        // Logged as `IsrChanging`.
+        Event::IsrProposed { .. } => {}
+        Event::IsrChanging {
             partition,
             epoch,
-            isr,
-        } => tracing::info!(%partition, %epoch, isr = %ids(isr), "asks for other in-sync replicas"),
+            from,
+            to,
+        } => {
+            let change = if to.len() > from.len() {
+                "expanding"
+            } else {
+                "shrinking"
+            };
+            tracing::info!(%partition, %epoch, from = %ids(from), isr = %ids(to), "{change} ISR");
+        }
         Event::IsrRefused {
             partition,
             epoch,
             error,
         } => tracing::info!(
             %partition, %epoch, ?error,
-            "the controller refused a change of the in-sync replicas"
+            "controller rejected the ISR change"
         ),
         Event::PayloadRefused {
             partition,
             leader,
             fault,
-        } => tracing::error!(%partition, %leader, ?fault, "did not take what the leader sent"),
+        } => {
+            tracing::error!(%partition, %leader, ?fault, "rejected records fetched from the leader")
+        }
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {
             partition,
@@ -171,7 +193,7 @@ pub fn log(event: &Event) {
             ..
         } => tracing::debug!(
             %partition, %epoch,
-            "the only replica leads again after an unclean stop"
+            "re-elected the only replica after an unclean shutdown"
         ),
         Event::LeaderElectedUncleanly {
             partition,
@@ -181,7 +203,7 @@ pub fn log(event: &Event) {
             is_only_replica: false,
         } => tracing::warn!(
             %partition, %topic_id, %leader, %epoch,
-            "a leader was elected that may miss committed records: nobody else was left"
+            "unclean leader election: no eligible replica; committed records may be lost"
         ),
         Event::HighWatermark { partition, offset } => {
             tracing::trace!(%partition, offset, "high watermark moved");
@@ -192,21 +214,24 @@ pub fn log(event: &Event) {
             timestamp,
         } => tracing::warn!(
             %partition, offset, timestamp,
-            "a record's timestamp lies in the future: retention by time keeps its segment until then"
+            "record timestamp is in the future, which delays time-based retention of its segment"
         ),
         Event::ConnectionRefused { connection, reason } => {
-            tracing::info!(connection = connection.0, reason, "closed a connection");
+            tracing::info!(connection = connection.0, reason, "closed connection");
+        }
+        Event::RangeUnreadable { file, fault } => {
+            tracing::error!(?file, %fault, "cannot read the records of a Fetch response");
         }
         Event::LogDirFailed { path, fault } => {
-            tracing::error!(dir = path.log_dir().0, %path, %fault, "gave up a log directory");
+            tracing::error!(dir = path.log_dir().0, %path, %fault, "log directory failed");
         }
         Event::CleanShutdown { found: true } => {
-            tracing::info!("found the mark of a clean shutdown")
+            tracing::info!("found clean-shutdown marker")
         }
         Event::CleanShutdown { found: false } => {
-            tracing::info!("marked the shutdown as clean")
+            tracing::info!("wrote clean-shutdown marker")
         }
-        Event::Fatal { message } => tracing::error!("cannot go on: {message}"),
+        Event::Fatal { message } => tracing::error!("fatal error: {message}"),
         other => tracing::info!(?other, "event"),
     }
 }
@@ -220,9 +245,55 @@ fn ids(nodes: &[NodeId]) -> String {
 mod tests {
     use std::{os::unix::process::ExitStatusExt, process::Command};
 
+    use seedlog_core::ids::{Epoch, TopicName, TopicPartition};
+
     use super::*;
 
     const CHILD: &str = "SEEDLOG_TEST_PANICS";
+
+    /// Returns the output for an event at the default level.
+    fn logged(event: &Event) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = fmt().with_ansi(false).with_writer(file.reopen().unwrap());
+        tracing::subscriber::with_default(subscriber.finish(), || log(event));
+        std::fs::read_to_string(file).unwrap()
+    }
+
+    fn partition() -> TopicPartition {
+        TopicPartition {
+            topic: TopicName::new("orders"),
+            partition: 0,
+        }
+    }
+
+    #[test]
+    fn truncation_warns_only_if_it_removes_records() {
+        let truncation = |to| Event::LogDiverged {
+            partition: partition(),
+            epoch: Epoch(1),
+            end: 7,
+            to,
+            high_watermark: 5,
+        };
+        assert!(logged(&truncation(6)).contains("WARN"));
+        assert_eq!(logged(&truncation(7)), "");
+    }
+
+    #[test]
+    fn isr_change_is_logged_with_its_direction() {
+        let change = |from, to| {
+            logged(&Event::IsrChanging {
+                partition: partition(),
+                epoch: Epoch(1),
+                from: (1..=from).map(NodeId).collect(),
+                to: (1..=to).map(NodeId).collect(),
+            })
+        };
+        assert!(
+            change(2, 3).contains("expanding ISR partition=orders-0 epoch=1 from=1,2 isr=1,2,3")
+        );
+        assert!(change(3, 2).contains("shrinking ISR"));
+    }
 
     #[test]
     fn panic_of_one_task_ends_the_process() {

@@ -60,7 +60,7 @@ pub enum BuildError {
         timestamp: i64,
     },
     /// Offsets within a batch only grow.
-    #[error("offset delta {offset_delta} is not behind the last record")]
+    #[error("offset delta {offset_delta} is not greater than the previous record's")]
     OffsetOrder {
         /// The delta.
         offset_delta: i32,

@@ -51,7 +51,7 @@ pub enum BatchError {
         max: usize,
     },
     /// The checksum does not fit the bytes.
-    #[error("stored crc {stored:#010x} but the bytes give {computed:#010x}")]
+    #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
         /// What the header says.
         stored: u32,
@@ -80,7 +80,7 @@ pub enum BatchError {
         count: i32,
     },
     /// Count and last offset delta do not fit each other.
-    #[error("record count {count} does not fit last offset delta {delta}")]
+    #[error("record count {count} does not match last offset delta {delta}")]
     CountMismatch {
         /// The count.
         count: i32,
@@ -148,7 +148,7 @@ pub enum RejectReason {
     #[error("a producer may not set the timestamp type to LogAppendTime")]
     LogAppendTime,
     /// Offsets within the batch do not count up by one.
-    #[error("offset delta {delta} does not fit the record's place")]
+    #[error("offset delta {delta} does not match the record's index")]
     OffsetDelta {
         /// The delta found.
         delta: i64,

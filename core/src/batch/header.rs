@@ -222,7 +222,7 @@ impl Attributes {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
     /// Fewer bytes than a header has.
-    #[error("{have} bytes are fewer than a batch header")]
+    #[error("incomplete batch header: {have} bytes")]
     TooShort {
         /// How many there are.
         have: usize,

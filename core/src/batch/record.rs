@@ -17,10 +17,10 @@ pub enum RecordFault {
     #[error("the batch ends too early")]
     Truncated,
     /// A variable-length integer does not end.
-    #[error("a variable-length integer does not end")]
+    #[error("unterminated varint")]
     Varint,
     /// The declared size differs from what the fields take.
-    #[error("the declared size does not fit the fields")]
+    #[error("the declared size does not match the fields")]
     Size,
     /// A header count or the size of a header key is negative or impossible.
     #[error("the headers are malformed")]

@@ -68,7 +68,7 @@ pub struct ScanFault {
 pub enum ScanFaultKind {
     /// The bytes end inside a batch that looks good so far: the usual end of a read of limited
     /// size, or the torn tail of a log.
-    #[error("{have} bytes of a batch of {need}")]
+    #[error("incomplete batch: {have} of {need} bytes")]
     Incomplete {
         /// Bytes present.
         have: usize,
@@ -96,7 +96,7 @@ pub enum ScanFaultKind {
         magic: i8,
     },
     /// The checksum does not fit.
-    #[error("stored crc {stored:#010x} but the bytes give {computed:#010x}")]
+    #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
         /// What the header says.
         stored: u32,

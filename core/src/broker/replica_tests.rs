@@ -290,6 +290,7 @@ fn deletion_is_told_when_the_follower_has_deleted_too() {
     assert_eq!((partition.error_code, partition.low_watermark), (0, 2));
 }
 
+/// Regression test for a bug found by cluster swarm seed 0x3.
 #[test]
 fn clients_are_served_while_a_stopping_broker_hands_over() {
     let mut pair = Pair::new();

@@ -136,6 +136,7 @@ fn partition_that_is_forgotten_is_not_read_any_more() {
     assert_eq!((answer.session_id, told(&answer)), (0, (0, vec![])));
 }
 
+/// Regression test for a bug found by cluster swarm seeds 0xb8 and 0x1f8.
 #[test]
 fn records_that_found_no_room_come_with_the_next_answer() {
     let mut host = host();

@@ -27,8 +27,8 @@ impl Broker {
         match meta {
             Some(meta) if meta.node_id == self.config.node_id => self.join(&meta, false),
             Some(meta) => self.fail(format!(
-                "the log directory belongs to node {}, but node.id is {}: give this node a directory of its own, or \
-                 the node.id back",
+                "the log directory belongs to node {}, but node.id is {}: restore the original node.id, or set log.dirs to \
+                 this node's own directory",
                 meta.node_id, self.config.node_id
             )),
             None => self.identify(),

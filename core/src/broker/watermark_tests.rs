@@ -14,6 +14,7 @@ fn saved(disk: &Disk) -> Option<i64> {
 
 /// Otherwise the next crash would have all that was written since taken for committed, up to where the old log ended. A log that an
 /// unclean election cut short waits in the same way.
+/// Regression test for a bug found by cluster swarm seed 0x356.
 #[test]
 fn log_that_lost_its_tail_goes_on_when_its_old_high_watermark_is_gone_from_the_disk() {
     let mut host = Host::start(Disk::default(), 1, &[]);

@@ -245,6 +245,7 @@ mod tests {
         (errands, id)
     }
 
+    /// Regression test for a bug found by cluster swarm seed 0x10f.
     #[test]
     fn errand_that_a_deposed_controller_was_asked_goes_to_the_next_one() {
         let (mut errands, id) = errands();

@@ -105,7 +105,7 @@ fn endpoint(endpoint: &Endpoint) -> EndpointV1 {
 fn check_cluster(cluster_id: &str, record: &[u8]) -> Result<(), String> {
     match Record::decode(record) {
         Ok(Record::ClusterId(found)) if found.cluster_id != cluster_id => Err(format!(
-            "it names cluster {}, this is {cluster_id}",
+            "found cluster id {}, expected {cluster_id}",
             found.cluster_id
         )),
         _ => Ok(()),

@@ -304,7 +304,9 @@ impl Cluster {
                     Ok((base_offset, _)) => self.controller.on_appended(base_offset),
                     // Another leads by now; the controller hears of it next, and forgets what it decided.
                     Err(AppendError::NotLeader { .. }) => return Ok(()),
-                    Err(error) => return Err(format!("the metadata log took no record: {error}")),
+                    Err(error) => {
+                        return Err(format!("cannot append to the metadata log: {error}"));
+                    }
                 }
                 // The heartbeat that unfences rides in the same sync as the registration.
                 let registration = self.registration.as_mut();

@@ -88,7 +88,7 @@ impl Cluster {
             } => {
                 let records = decode(&records)?;
                 let loaded = self.controller.load_snapshot(end_offset, &records);
-                loaded.map_err(|error| format!("the metadata snapshot does not fit: {error}"))?;
+                loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
                 self.refresh_settings();
                 self.events.push_back(ClusterEvent::Reloaded);
                 self.see_image()?;
@@ -144,7 +144,8 @@ impl Cluster {
             self.controller
                 .replay_committed(base_offset, &decode(records)?)
         };
-        let changes = changes.map_err(|error| format!("the metadata log does not fit: {error}"))?;
+        let changes =
+            changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;
         self.events
             .extend(changes.into_iter().map(ClusterEvent::Changed));
         self.see_image()
@@ -181,7 +182,7 @@ impl Cluster {
                 }
                 Standing::Replaced => {
                     return Err(format!(
-                        "another process is registered as broker {} now, or an operator unregistered it: this one must not go on",
+                        "broker {} was unregistered or replaced by another process; check that node.id is unique",
                         self.node_id
                     ));
                 }

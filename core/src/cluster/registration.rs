@@ -152,12 +152,13 @@ impl Registration {
                     return Ok(true);
                 }
                 Err(format!(
-                    "another process is registered as broker {} and alive: stop it, or give this one a node.id of its own",
+                    "another running process is registered as broker {}: stop it, or give this one a unique node.id and an \
+                     empty log directory",
                     self.node_id
                 ))
             }
             code => Err(format!(
-                "the controller refused to register broker {}: {}",
+                "the controller rejected the registration of broker {}: {}",
                 self.node_id,
                 code.map_or("UNKNOWN", ErrorCode::name)
             )),

@@ -62,7 +62,8 @@ impl Cluster {
             let founded: Vec<NodeId> = voters.iter().map(|voter| voter.id).collect();
             if !configured.is_empty() && configured != founded {
                 let message = format!(
-                    "controller.quorum.voters names {}, but the voters of this cluster are {}: they stay as they were when it was founded",
+                    "controller.quorum.voters lists {}, but this cluster's voters are {}; the voter set is fixed at bootstrap, \
+                     so restore the original list",
                     ids(&configured),
                     ids(&founded)
                 );
@@ -77,9 +78,9 @@ impl Cluster {
                 format!("{}{place}", voter.id)
             });
             let needed = match self.raft.is_founded() {
-                true => "most of them",
+                true => "a majority",
                 // They name their directories to one another, once.
-                false => "at the first start all of them",
+                false => "for the first start, all of them",
             };
             let message = format!(
                 "the controller quorum has had no leader for {seconds} s; its voters are {}: {needed} must run and reach one another",

@@ -31,8 +31,7 @@ pub struct ConfigKey {
     honoured: bool,
 }
 
-const NO_EFFECT: &str =
-    "A setting of Kafka that is known and checked by type, but has no effect here.";
+const NO_EFFECT: &str = "A Kafka setting that is type-checked but has no effect in Seedlog.";
 
 /// Defines a config that has an effect.
 pub(super) const fn key(

@@ -73,11 +73,11 @@ impl fmt::Display for Finding {
             } => {
                 write!(
                     f,
-                    "{name} is not a setting of Kafka and has no effect; did you mean {meant}?"
+                    "unknown setting {name} is ignored; did you mean {meant}?"
                 )
             }
             Self::Unknown { name, meant: None } => {
-                write!(f, "{name} is not a setting of Kafka and has no effect")
+                write!(f, "unknown setting {name} is ignored")
             }
             Self::TopicConfig {
                 name,
@@ -95,27 +95,26 @@ impl fmt::Display for Finding {
             Self::NoEffect { name } => {
                 write!(
                     f,
-                    "{name} is a setting of Kafka that has no effect in this release"
+                    "{name} has no effect in this release"
                 )
             }
             Self::Hidden { name, by } => write!(f, "{name} has no effect because {by} is set too"),
             Self::FlushRuleReplicated { value } => write!(
                 f,
-                "log.flush.interval.messages={value} chooses the flush rule replicated: acknowledged records rest on \
-                 the memory of min.insync.replicas machines until the operating system writes them out; \
-                 {DURABLE_FLUSH_MESSAGES} chooses durable"
+                "log.flush.interval.messages={value} selects the flush policy replicated: records are acknowledged without an \
+                 fsync and can be lost if all in-sync replicas lose power; set it to {DURABLE_FLUSH_MESSAGES} to fsync first"
             ),
             Self::MinInsyncReplicasAboveReplicationFactor {
                 min_insync_replicas,
                 replication_factor,
             } => write!(
                 f,
-                "min.insync.replicas={min_insync_replicas} is above default.replication.factor={replication_factor}: \
-                 a topic created without its own numbers counts all {replication_factor} of its replicas as enough"
+                "min.insync.replicas={min_insync_replicas} is above default.replication.factor={replication_factor}: topics \
+                 with these defaults have an effective min ISR of {replication_factor}"
             ),
             Self::NothingCompacts => f.write_str(
-                "log.cleanup.policy names compact, but this release compacts nothing: such topics keep every record that \
-                 delete does not remove",
+                "log.cleanup.policy includes compact, but compaction is not implemented: only the delete policy removes \
+                 records",
             ),
             Self::HeartbeatTooSlow {
                 interval_ms,
@@ -389,16 +388,14 @@ mod tests {
         );
         assert_eq!(
             messages(&[("num.partitons", "5")]),
-            [
-                "num.partitons is not a setting of Kafka and has no effect; did you mean num.partitions?"
-            ]
+            ["unknown setting num.partitons is ignored; did you mean num.partitions?"]
         );
         assert_eq!(
             messages(&[("metric.reporters", "")]),
-            ["metric.reporters is a setting of Kafka that has no effect in this release"]
+            ["metric.reporters has no effect in this release"]
         );
         let replicated = messages(&[("log.flush.interval.messages", "9223372036854775807")]);
-        assert!(replicated[0].contains("chooses the flush rule replicated"));
+        assert!(replicated[0].contains("selects the flush policy replicated"));
         assert_eq!(messages(&[("min.insync.replicas", "2")]).len(), 1);
         assert_eq!(
             messages(&[("broker.heartbeat.interval.ms", "8000")]).len(),

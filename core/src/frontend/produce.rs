@@ -140,7 +140,9 @@ impl From<AppendFailure> for Refusal {
     fn from(failure: AppendFailure) -> Self {
         match failure {
             AppendFailure::NoSpace => Self {
-                message: Some("The broker's disk is full; free space to go on.".to_owned()),
+                message: Some(
+                    "The broker's disk is full; writes resume when space is freed.".to_owned(),
+                ),
                 ..Self::code(ErrorCode::KafkaStorageError)
             },
             AppendFailure::NotWritten | AppendFailure::Offline => {

@@ -26,7 +26,7 @@ pub enum CheckpointError {
     #[error("no entry count")]
     Count,
     /// There are fewer or more entries than the count says.
-    #[error("the entry count does not fit the entries")]
+    #[error("the entry count does not match the entries")]
     CountMismatch,
     /// A line cannot be parsed.
     #[error("line {line} cannot be parsed")]

@@ -52,10 +52,10 @@ pub struct Call {
 #[non_exhaustive]
 pub enum CallError {
     /// Nobody said how to reach the node; the call was not sent.
-    #[error("the node has no address on this lane")]
+    #[error("the node has no address for this listener")]
     NoAddress,
     /// As many calls wait for this link as may; the call was not sent.
-    #[error("too many calls wait for the node")]
+    #[error("too many pending requests to the node")]
     Overloaded,
     /// The request does not fit a frame; it was not sent.
     #[error("the request is too long for a frame")]
@@ -64,10 +64,10 @@ pub enum CallError {
     #[error("the connection is lost")]
     LinkLost,
     /// The answer did not come in time; the other node may have acted on the call.
-    #[error("no answer came in time")]
+    #[error("the request timed out")]
     TimedOut,
     /// The answer cannot be one; the other node may have acted on the call.
-    #[error("the answer is damaged or larger than allowed")]
+    #[error("the response is malformed or too large")]
     Malformed,
 }
 

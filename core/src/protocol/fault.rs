@@ -56,13 +56,13 @@ pub enum Fault {
     #[error("has tag {0} of the wrong size")]
     TagSize(u32),
     /// The message would need more memory than is granted.
-    #[error("would need more than the granted memory")]
+    #[error("exceeds the memory limit for decoding")]
     Memory,
     /// Bytes are left after the last field.
     #[error("is followed by {0} more bytes")]
     Trailing(u64),
     /// The wire crate refused what the checks let pass.
-    #[error("is refused by the codec")]
+    #[error("is rejected by the codec")]
     Codec,
 }
 

@@ -77,13 +77,24 @@ pub enum FrameError {
     #[error("frame is empty")]
     Empty,
     /// The length is over the limit.
-    #[error("frame of {len} bytes is larger than the limit of {max}")]
+    #[error("frame of {len} bytes is larger than the limit of {max}{}", protocol_hint(*len))]
     TooLarge {
         /// The length that was declared.
         len: usize,
         /// The limit.
         max: usize,
     },
+}
+
+/// Names the protocol whose first four bytes read as this length.
+fn protocol_hint(len: usize) -> &'static str {
+    match &u32::try_from(len).unwrap_or(0).to_be_bytes() {
+        b"GET " | b"HEAD" | b"POST" | b"PUT " | b"OPTI" | b"PRI " => {
+            " (received HTTP instead of the Kafka protocol)"
+        }
+        [0x16, 0x03, ..] => " (received a TLS handshake on a PLAINTEXT listener)",
+        _ => "",
+    }
 }
 
 /// Reads a length prefix: the bytes of the frame that follow it.
@@ -116,10 +127,10 @@ mod tests {
         );
         assert_eq!(frame_len([0; 4], 8), Err(FrameError::Empty));
         assert_eq!(frame_len([0xff; 4], 8), Err(FrameError::Negative(-1)));
-        assert!(
-            frame_len(*b"GET ", 100 << 20).is_err(),
-            "HTTP is no Kafka frame"
-        );
+        for (prefix, protocol) in [(*b"GET ", "HTTP"), ([0x16, 3, 1, 2], "TLS")] {
+            let error = frame_len(prefix, 100 << 20).unwrap_err().to_string();
+            assert!(error.contains(protocol), "{error}");
+        }
     }
 
     #[test]

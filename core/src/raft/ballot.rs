@@ -127,6 +127,7 @@ mod tests {
         storage::{FileOp, LogDirId, OpResult},
     };
 
+    /// Regression test for a bug found by single-broker swarm seed 0x2e2.
     #[test]
     fn vote_that_was_read_counts_only_once_it_was_written_anew() {
         let candidate = ReplicaKey {

@@ -59,7 +59,7 @@ pub(super) enum ControlFault {
         version: i16,
     },
     /// The bytes end early, or go on after the end.
-    #[error("its length does not fit its fields")]
+    #[error("its length does not match its fields")]
     Length,
     /// A value that no quorum writes.
     #[error("a value is out of range")]

@@ -54,7 +54,7 @@ pub(super) enum EntryFault {
     #[error("a control record is not understood: {0}")]
     Control(#[from] ControlFault),
     /// Compressed, or a record without a value: the quorum never writes such a batch.
-    #[error("no quorum writes such a batch")]
+    #[error("not a valid metadata batch")]
     Foreign,
 }
 

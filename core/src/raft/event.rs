@@ -85,6 +85,6 @@ pub enum AppendError {
     #[error("an append needs a record")]
     Empty,
     /// The records do not fit into one batch, and only a batch is atomic.
-    #[error("the records are larger than a batch of the metadata log may be")]
+    #[error("the records exceed the metadata log's maximum batch size")]
     TooLarge,
 }

@@ -226,14 +226,14 @@ impl Raft {
             return;
         }
         let what = match error {
-            ErrorCode::InconsistentClusterId => "belongs to another cluster than this node",
+            ErrorCode::InconsistentClusterId => "belongs to another cluster",
             ErrorCode::InvalidVoterKey => {
-                "has another directory id than the one of the cluster's voter: it has lost or changed its disk"
+                "has a different directory id than the voter set records: its disk was wiped or replaced"
             }
             ErrorCode::InconsistentVoterSet => {
-                "does not know this node with its directory id as a voter"
+                "does not recognise this node and its directory id as a voter"
             }
-            _ => "refuses this node",
+            _ => "rejects this node",
         };
         self.events.push_back(RaftEvent::Warning {
             message: format!(

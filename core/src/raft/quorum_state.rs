@@ -106,11 +106,11 @@ pub(super) enum StateFault {
     #[error("a value is out of range")]
     Value,
     /// The fields read well, but they are not what was written.
-    #[error("its checksum does not fit")]
+    #[error("checksum mismatch")]
     Checksum,
     /// Apache Kafka's file, which has no checksum.
     #[error(
-        "it is Apache Kafka's: Seedlog cannot read Kafka's metadata log, and leaves it alone; name another folder by log.dirs"
+        "it was written by Apache Kafka, whose metadata Seedlog cannot read; set log.dirs to an empty directory"
     )]
     Foreign,
     /// No valid file is that large.

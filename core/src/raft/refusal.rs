@@ -13,16 +13,14 @@ use super::{entry::EntryFault, quorum_state::StateFault, snapshot::SnapshotFault
 /// A reason to stop. Nothing is repaired by guessing: what is lost here may be what a promise rests on.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error(
-        "{path}: {fault}; the metadata log's directory cannot be used, repair it and start again"
-    )]
+    #[error("{path}: {fault}; fix the metadata log directory and restart")]
     Storage { path: FilePath, fault: StorageFault },
 
     #[error("{path}: {fault}")]
     Foreign { path: FilePath, fault: StateFault },
 
     #[error(
-        "{path} is damaged: {fault}; it holds this node's vote and must not be removed, restore it from a backup"
+        "{path} is corrupt: {fault}; it holds this node's vote, so do not remove it; restore it from a backup"
     )]
     State { path: FilePath, fault: StateFault },
 
@@ -32,8 +30,8 @@ pub(super) enum Refusal {
     StateMissing { path: FilePath },
 
     #[error(
-        "{path} knows epoch {state} but the metadata log epoch {log}: one of them is from an older copy of the disk; \
-         restore both from the same time"
+        "{path} has epoch {state} but the metadata log has epoch {log}: one is from an older copy of the disk; restore both \
+         from the same backup"
     )]
     StateBehind {
         path: FilePath,
@@ -42,14 +40,14 @@ pub(super) enum Refusal {
     },
 
     #[error(
-        "{folder} was in use, but meta.properties beside it is missing or damaged; it holds this node's identity, restore it from \
-         a backup"
+        "{folder} has data, but meta.properties is missing or corrupt; it holds this node's identity, so restore it from a \
+         backup"
     )]
     IdentityLost { folder: FilePath },
 
     #[error(
-        "node {node} is a voter with directory id {recorded} but its directory has id {own}: this is another disk; \
-         put the old one back"
+        "voter {node} is recorded with directory id {recorded}, but found {own}: this is another disk; restore the original \
+         disk, since voters cannot be replaced"
     )]
     OtherDirectory {
         node: NodeId,
@@ -58,20 +56,21 @@ pub(super) enum Refusal {
     },
 
     #[error(
-        "node {node} is named in controller.quorum.voters but is not among the cluster's committed voters; \
-         the setting of another cluster, or a removed voter"
+        "node {node} is in controller.quorum.voters but is not among the cluster's committed voters, which are fixed at \
+         bootstrap; to join as a broker, restore the original voter list, set process.roles=broker and remove the controller \
+         listener from listeners"
     )]
     NotAVoter { node: NodeId },
 
     #[error(
-        "node {node} with directory id {directory} is a voter of the cluster, but its metadata log is empty: what it voted \
-         and held is gone, and it must not vote again; put the disk back that holds its log (the other voters go on without it)"
+        "voter {node} (directory id {directory}) has an empty metadata log and must not vote again; restore its original disk; \
+         the cluster continues while a majority of voters is running"
     )]
     Emptied { node: NodeId, directory: Uuid },
 
     #[error(
-        "node {asked} says that node {node} leads the quorum in epoch {epoch}, which this process never did: another one runs with \
-         this node.id, or this is another disk; give each node an id of its own, or put the old disk back"
+        "node {asked} reports node {node} as quorum leader in epoch {epoch}, but this process never led it: another process \
+         runs with this node.id, or this is another disk; make node.id unique, or restore the original disk"
     )]
     LedByDouble {
         node: NodeId,
@@ -80,13 +79,13 @@ pub(super) enum Refusal {
     },
 
     #[error(
-        "node {node} leads the quorum of another cluster than {cluster}; check cluster.id and controller.quorum.voters"
+        "quorum leader {node} belongs to another cluster, not {cluster}; check controller.quorum.voters and log.dirs"
     )]
     StrangeQuorum { node: NodeId, cluster: String },
 
     #[error(
-        "the leader's log parts from this one in epoch {epoch} at offset {leader}, but everything below {committed} is \
-         committed here: committed records were lost elsewhere; keep this copy and restore the others from backups"
+        "the leader's metadata log diverges in epoch {epoch} at offset {leader}, below the local high watermark {committed}: \
+         other voters lost committed records; keep this replica and restore the others from backups"
     )]
     Diverged {
         committed: Offset,
@@ -94,12 +93,13 @@ pub(super) enum Refusal {
         epoch: Epoch,
     },
 
-    #[error("the metadata log belongs to another cluster: {reason}; check log.dirs and cluster.id")]
+    #[error(
+        "the metadata log belongs to another cluster: {reason}; check log.dirs and controller.quorum.voters"
+    )]
     OtherCluster { reason: String },
 
     #[error(
-        "{path} is damaged: {fault}; no older snapshot together with the log, which starts at offset {log_start}, \
-         replaces it, restore it from a backup"
+        "{path} is corrupt: {fault}; no older snapshot reaches the log start offset {log_start}; restore it from a backup"
     )]
     Snapshot {
         path: FilePath,
@@ -114,19 +114,17 @@ pub(super) enum Refusal {
     Hole { snapshot: Offset, log_start: Offset },
 
     #[error(
-        "the metadata log ends at offset {log_end} but was snapshotted up to {snapshot}: synced records are missing, \
-         restore them from a backup"
+        "the metadata log ends at offset {log_end}, before its snapshot at {snapshot}: fsynced records are missing; restore \
+         them from a backup"
     )]
     LogShort { log_end: Offset, snapshot: Offset },
 
-    #[error(
-        "the metadata log is damaged at offset {offset}: {fault}; these records were synced, restore the log from a backup"
-    )]
+    #[error("the metadata log is corrupt at offset {offset}: {fault}; restore it from a backup")]
     Damaged { offset: Offset, fault: EntryFault },
 
     #[error(
-        "the metadata log is damaged at offset {expected}: a batch of offset {found} and epoch {epoch} follows there; \
-         restore the log from a backup"
+        "the metadata log is corrupt at offset {expected}: found a batch with offset {found} and epoch {epoch}; restore it \
+         from a backup"
     )]
     Sequence {
         expected: Offset,
@@ -135,7 +133,7 @@ pub(super) enum Refusal {
     },
 
     #[error(
-        "the metadata log holds records but names no voters; it was not written by a quorum like this one"
+        "the metadata log has records but no voter set, so Seedlog did not write it; check log.dirs"
     )]
     NoVoters,
 
@@ -148,15 +146,13 @@ pub(super) enum Refusal {
         reason: OfflineReason,
     },
 
-    #[error(
-        "epoch {epoch} is the last one that there is; this cluster has held too many elections"
-    )]
+    #[error("the quorum epoch has reached its maximum, {epoch}")]
     NoMoreEpochs { epoch: Epoch },
 
     #[error("metadata cannot be written: {0}")]
     Build(#[from] BuildError),
 
-    #[error("the metadata log takes no entry: {error}; restart this node")]
+    #[error("cannot append to the metadata log: {error}; restart this node")]
     Append { error: AppendError },
 
     #[error("the metadata log cannot be read: {error}; restart this node")]

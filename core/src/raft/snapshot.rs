@@ -82,7 +82,7 @@ pub(super) enum SnapshotFault {
     #[error(transparent)]
     Entry(#[from] EntryFault),
     /// Offsets or epochs are not those of this snapshot.
-    #[error("offsets or epochs do not fit together")]
+    #[error("inconsistent offsets or epochs")]
     Sequence,
     /// The first batch is not a header with the quorum's voters.
     #[error("it does not start with a header and the voters")]

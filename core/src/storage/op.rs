@@ -212,7 +212,7 @@ pub enum FaultKind {
 impl fmt::Display for StorageFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.kind {
-            FaultKind::NotFound => "no such file or folder",
+            FaultKind::NotFound => "no such file or directory",
             FaultKind::NoSpace => "no space left",
             FaultKind::Denied => "permission denied or read-only file system",
             FaultKind::Io => "input/output error",

@@ -48,10 +48,10 @@ pub struct BindError {
 fn hint(cause: &io::Error) -> &'static str {
     match cause.kind() {
         io::ErrorKind::AddrInUse => {
-            "; another process listens there, maybe a broker that still runs: stop it, or choose another port (0 lets the system choose)"
+            "; another process is using the port: stop it, or choose another port (0 picks a free one)"
         }
         io::ErrorKind::AddrNotAvailable => {
-            "; no network of this machine has that address: use one it has, or leave the host out to listen on all"
+            "; no local interface has that address: use a local one, or omit the host to listen on all"
         }
         io::ErrorKind::PermissionDenied => {
             "; ports below 1024 need privileges: choose a higher one"
@@ -128,14 +128,15 @@ pub(super) fn read(
     check_controllers(roles, &controllers, &names, has_peers, problems);
     if roles.broker {
         if clients.is_empty() && (!controllers.is_empty() || !any) {
-            problems
-                .add("listeners names no listener for clients; add for example PLAINTEXT://:9092");
+            problems.add(
+                "listeners has no listener for clients; add one, for example PLAINTEXT://:9092",
+            );
         }
         check_inter_broker(settings, &clients, problems);
     } else if let Some(other) = clients.first() {
         problems.add(format!(
-            "process.roles=controller: the listener {} is none of controller.listener.names, but this node serves no clients; \
-             take it out of listeners, or add broker to process.roles",
+            "process.roles=controller: listener {} is not in controller.listener.names, but this node serves no clients; \
+             remove it from listeners, or add broker to process.roles",
             other.name
         ));
     }
@@ -166,12 +167,12 @@ fn check_controllers(
             names[0]
         )),
         (true, []) if has_peers || !roles.broker => problems.add(
-            "controller.listener.names is missing: the other nodes reach this controller by a listener of its own; add for \
-             example CONTROLLER://:9093 to listeners, and set controller.listener.names=CONTROLLER",
+            "controller.listener.names is missing: a controller needs a dedicated listener; for example, add \
+             CONTROLLER://:9093 to listeners and set controller.listener.names=CONTROLLER",
         ),
         (false, [first, ..]) => problems.add(format!(
-            "process.roles=broker: the listener {} is one of controller.listener.names, but this node is no controller; \
-             take it out of listeners, or add controller to process.roles",
+            "process.roles=broker: listener {} is in controller.listener.names, but this node is not a controller; remove it \
+             from listeners",
             first.name
         )),
         _ => {}
@@ -231,16 +232,15 @@ fn advertise(
         told.host.clone()
     } else if advertised.is_some() && !told.host.is_empty() {
         problems.add(format!(
-            "advertised.listeners tells clients to connect to {}, which is no address; \
-             set it to a host that they can reach, for example {}://localhost:{}",
+            "advertised.listeners has the non-routable address {}; use a host that clients can reach, for example \
+             {}://localhost:{}",
             told.host, told.name, told.port
         ));
         return None;
     } else {
         let host = reachable_host();
         notes.push(format!(
-            "clients of listener {} are told to connect to {host}; if they cannot reach that, \
-             set advertised.listeners={}://HOST:PORT to what they can reach",
+            "listener {} advertises {host}; if clients cannot reach that host, set advertised.listeners={}://HOST:PORT",
             bound.name, bound.name
         ));
         host
@@ -266,7 +266,7 @@ fn read_endpoints(setting: &str, text: &str, problems: &mut Problems) -> Vec<End
         };
         if is_named(&endpoints, &endpoint.name) {
             problems.add(format!(
-                "{setting}: {} is there twice; give each listener its own name, and map the names by \
+                "{setting}: {} is listed twice; give each listener a unique name, and add the names to \
                  listener.security.protocol.map",
                 endpoint.name
             ));
@@ -355,12 +355,11 @@ fn check_protocols(
         match protocol {
             Some(PLAINTEXT) => {}
             Some(other) if PROTOCOLS.contains(&other) => problems.add(format!(
-                "listener {name} wants {other}: TLS and SASL are not supported in this release; \
-                 use PLAINTEXT, and keep the port inside a network you trust"
+                "listener {name} uses {other}: TLS and SASL are not supported in this release; use PLAINTEXT on a trusted \
+                 network"
             )),
             Some(other) => problems.add(format!(
-                "listener.security.protocol.map gives {name} the protocol {other}, which does not exist; \
-                 the known ones are {}",
+                "listener.security.protocol.map maps {name} to the unknown protocol {other}; valid protocols are {}",
                 PROTOCOLS.join(", ")
             )),
             None => problems.add(format!(
@@ -376,13 +375,13 @@ fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &
     };
     if settings.text("security.inter.broker.protocol").is_some() {
         problems.add(
-            "inter.broker.listener.name and security.inter.broker.protocol exclude each other; remove the second",
+            "inter.broker.listener.name and security.inter.broker.protocol are mutually exclusive; remove the second",
         );
     }
     let name = name.trim().to_ascii_uppercase();
     if !is_named(clients, &name) {
         problems.add(format!(
-            "inter.broker.listener.name: {name} is not a listener for brokers; name one of listeners that is not in \
+            "inter.broker.listener.name: {name} is not a broker listener; choose one from listeners that is not in \
              controller.listener.names"
         ));
     }

@@ -95,7 +95,7 @@ impl fmt::Display for Problems {
         match &self.0[..] {
             [only] => f.write_str(only),
             several => {
-                write!(f, "{} settings are refused:", several.len())?;
+                write!(f, "{} settings are invalid:", several.len())?;
                 several.iter().try_for_each(|line| write!(f, "\n  {line}"))
             }
         }
@@ -244,8 +244,8 @@ fn note_other_port(
         && controllers.all(|listener| listener.port != own.port)
     {
         notes.push(format!(
-            "controller.quorum.voters tells the other nodes to connect to port {}, but the controller listener {} is on port \
-             {}: unless something forwards that port, they do not reach this node",
+            "controller.quorum.voters has port {} for this node, but controller listener {} is on port {}; other nodes cannot \
+             connect unless that port is forwarded",
             own.port, first.name, first.port
         ));
     }
@@ -277,24 +277,24 @@ fn log_dirs(
         .or_else(|| settings.text("log.dir"));
     if text.is_none() {
         notes.push(format!(
-            "log.dirs is not set: data is kept in {LOG_DIR}, which many systems empty at a restart"
+            "log.dirs is not set: using {LOG_DIR}, which many systems clear on reboot"
         ));
     }
     let mut dirs: Vec<PathBuf> = Vec::new();
     for item in items(text.unwrap_or(LOG_DIR)) {
         let dir = absolute(Path::new(item));
         if dirs.contains(&dir) {
-            problems.add(format!("log.dirs names {} twice", dir.display()));
+            problems.add(format!("log.dirs lists {} twice", dir.display()));
         } else {
             dirs.push(dir);
         }
     }
     if dirs.is_empty() {
-        problems.add("log.dirs is empty: name at least one folder for the data");
+        problems.add("log.dirs is empty: set it to a directory");
     }
     if dirs.len() > 1 {
         problems.add(format!(
-            "log.dirs names {} folders: more than one is not supported in this release; name the one with the most room",
+            "log.dirs lists {} directories: more than one is not supported in this release",
             dirs.len()
         ));
     }
@@ -302,8 +302,7 @@ fn log_dirs(
         && dirs.first() != Some(&absolute(Path::new(metadata)))
     {
         problems.add(
-            "metadata.log.dir: a folder other than the first of log.dirs is not supported in this release; \
-             leave it out, or put that folder first in log.dirs",
+            "metadata.log.dir: a separate metadata directory is not supported in this release; remove the setting",
         );
     }
     dirs

@@ -48,21 +48,20 @@ pub(super) fn read(
     let node_id = match (id, &voters[..]) {
         (Some(Ok(id)), _) if id >= 0 => NodeId(id),
         (Some(_), _) => {
-            problems
-                .add("node.id must be a number from 0; the first node of a cluster is usually 1");
+            problems.add("node.id must be a non-negative integer");
             return (NodeId(LONE_NODE), voters);
         }
         (None, [only]) if roles.controller => only.node_id,
         (None, []) => NodeId(LONE_NODE),
         (None, _) => {
             problems.add(
-                "node.id is missing: a node of a cluster with others needs a number of its own, the one that \
-                 controller.quorum.voters gives it if it votes",
+                "node.id is missing: each node of a cluster needs a unique id; a controller uses its id from \
+                 controller.quorum.voters",
             );
             return (NodeId(LONE_NODE), voters);
         }
     };
-    check_membership(settings, roles, node_id, &voters, problems);
+    check_membership(roles, node_id, &voters, problems);
     if voters.is_empty() {
         return (node_id, vec![alone(node_id)]);
     }
@@ -70,39 +69,22 @@ pub(super) fn read(
 }
 
 /// Kafka's rules on who must be among the voters and who must not.
-fn check_membership(
-    settings: &StaticConfig,
-    roles: Roles,
-    node_id: NodeId,
-    voters: &[Voter],
-    problems: &mut Problems,
-) {
+fn check_membership(roles: Roles, node_id: NodeId, voters: &[Voter], problems: &mut Problems) {
     let votes = voters.iter().any(|voter| voter.node_id == node_id);
     if voters.is_empty() && !roles.controller {
         problems.add(
-            "process.roles=broker needs controllers elsewhere: name them by \
-             controller.quorum.voters=ID@HOST:PORT[,ID@HOST:PORT]…, or give this node the role too \
-             (process.roles=broker,controller)",
+            "process.roles=broker needs controllers: set controller.quorum.voters=ID@HOST:PORT[,ID@HOST:PORT]…, or \
+             process.roles=broker,controller for a single node",
         );
     } else if votes && !roles.controller {
         problems.add(format!(
-            "controller.quorum.voters names node {node_id}, which has not the role: add controller to process.roles, \
-             or take the node out of the voters (on every node)"
-        ));
-    } else if let [only] = voters
-        && !votes
-        && roles.controller
-    {
-        problems.add(format!(
-            "controller.quorum.voters names node {}, but this is node {node_id}; make node.id and the voter's id the \
-             same, or set process.roles=broker",
-            only.node_id
+            "node {node_id} is in controller.quorum.voters but lacks the controller role: add controller to process.roles and \
+             a controller listener to listeners, or use a node.id that is not a voter's"
         ));
     } else if !voters.is_empty() && !votes && roles.controller {
-        let said = settings.text("process.roles").is_some();
         problems.add(format!(
-            "node {node_id} is not among controller.quorum.voters: add it there on every node, or {} process.roles=broker",
-            if said { "let it be a broker alone by" } else { "set" }
+            "node {node_id} is not among controller.quorum.voters, and voters cannot be added after bootstrap: correct \
+             node.id, or join as a broker by setting process.roles=broker and removing any controller listener from listeners"
         ));
     }
 }
@@ -125,17 +107,16 @@ pub(super) fn check_bootstrap(
     }
     let servers = settings.text("controller.quorum.bootstrap.servers");
     let servers: Vec<&str> = items(servers.unwrap_or("")).collect();
-    let cure = "a quorum of several is named by controller.quorum.voters=ID@HOST:PORT,…, the same on every node: quorums that \
-                change while they run are not supported in this release";
+    let cure = "set the same controller.quorum.voters=ID@HOST:PORT,… on every node, because dynamic quorums are not supported in this release";
     match servers[..] {
         [] => {}
         [only] if is_here(only, listeners) => {}
         [only] => problems.add(format!(
-            "controller.quorum.bootstrap.servers names {only}, which is no controller listener of this node: {cure}; a node \
-             that is its own quorum leaves the setting out"
+            "controller.quorum.bootstrap.servers lists {only}, which is not a controller listener of this node: {cure}; for a \
+             single node, remove the setting"
         )),
         _ => problems.add(format!(
-            "controller.quorum.bootstrap.servers names several nodes: {cure}"
+            "controller.quorum.bootstrap.servers lists several nodes: {cure}"
         )),
     }
 }
@@ -187,7 +168,7 @@ fn read_voters(settings: &StaticConfig, problems: &mut Problems) -> Vec<Voter> {
         };
         if voter.port == 0 && list.len() > 1 {
             problems.add(format!(
-                "controller.quorum.voters: {item} has no port that others could connect to; name that of the node's \
+                "controller.quorum.voters: {item} has no port that peers can connect to; use the port of that node's \
                  controller listener"
             ));
         }
@@ -195,14 +176,14 @@ fn read_voters(settings: &StaticConfig, problems: &mut Problems) -> Vec<Voter> {
         let address = |voter: &Voter| (voter.host.clone(), voter.port);
         if voters.iter().any(|other| other.node_id == id) {
             problems.add(format!(
-                "controller.quorum.voters names node {id} twice; every voter has a number of its own"
+                "controller.quorum.voters lists node {id} twice; voter ids must be unique"
             ));
         } else if let Some(other) = voters
             .iter()
             .find(|other| voter.port != 0 && address(other) == address(&voter))
         {
             problems.add(format!(
-                "controller.quorum.voters gives the nodes {} and {id} the same address; each needs its own",
+                "controller.quorum.voters gives nodes {} and {id} the same address",
                 other.node_id
             ));
         } else {

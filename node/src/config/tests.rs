@@ -316,11 +316,11 @@ fn roles_voters_and_listeners_must_agree() {
         (format!("{VOTERS}{both}\nnode.id=4"), "not among"),
         (
             format!("{VOTERS}node.id=1\nprocess.roles=broker"),
-            "has not the role",
+            "lacks the controller role",
         ),
         (
             format!("{VOTERS}node.id=4\nprocess.roles=broker\n{both}"),
-            "is no controller",
+            "is not a controller",
         ),
         (
             format!("{VOTERS}node.id=1\nprocess.roles=controller\n{both}"),
@@ -342,7 +342,7 @@ fn roles_voters_and_listeners_must_agree() {
         ),
         (
             "process.roles=broker\nnode.id=1".to_owned(),
-            "controllers elsewhere",
+            "needs controllers",
         ),
         (
             format!("{both}\ncontroller.quorum.bootstrap.servers=a:9093,b:9093"),
@@ -350,7 +350,7 @@ fn roles_voters_and_listeners_must_agree() {
         ),
         (
             format!("{both}\ncontroller.quorum.bootstrap.servers=192.0.2.1:9093"),
-            "no controller listener of this node",
+            "not a controller listener of this node",
         ),
         (
             format!("{VOTERS}{both}\nnode.id=1\ninter.broker.listener.name=CONTROLLER"),
@@ -361,7 +361,7 @@ fn roles_voters_and_listeners_must_agree() {
                 "{VOTERS}node.id=4\nprocess.roles=broker\ncontroller.listener.names=INSIDE\n\
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:SSL"
             ),
-            "INSIDE wants SSL",
+            "INSIDE uses SSL",
         ),
     ] {
         let message = refusal(&format!("{lines}\n"));

@@ -38,8 +38,7 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
         .is_some_and(|value| !value.trim().is_empty())
     {
         problems.add(
-            "zookeeper.connect: there is no ZooKeeper any more, as in Kafka 4; remove the setting, \
-             the node keeps its metadata itself",
+            "zookeeper.connect: ZooKeeper is not supported; remove the setting to use the built-in metadata quorum",
         );
     }
 }
@@ -48,7 +47,7 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
 const CLASSES: &[(&str, &str)] = &[
     (
         "authorizer.class.name",
-        "access control is not supported in this release, every client may do everything",
+        "access control is not supported in this release, so every client has full access",
     ),
     (
         "create.topic.policy.class.name",
@@ -56,7 +55,7 @@ const CLASSES: &[(&str, &str)] = &[
     ),
     (
         "alter.config.policy.class.name",
-        "policies for changed configs are not supported",
+        "policies for config changes are not supported",
     ),
     (
         "client.quota.callback.class",
@@ -71,6 +70,6 @@ const SWITCHES: &[(&str, &str)] = &[
     ),
     (
         "unstable.api.versions.enable",
-        "unstable versions are never offered",
+        "unstable API versions are not supported",
     ),
 ];

@@ -60,7 +60,7 @@ pub(crate) fn descriptors_share(nodes: usize) -> usize {
         TOLD.call_once(|| {
             tracing::warn!(
                 limit,
-                "few files may be open at once: {share} connections are served, more wait for a place; raise the limit (ulimit -n)"
+                "low file descriptor limit: at most {share} connections are served at once; raise ulimit -n"
             );
         });
     }
@@ -101,9 +101,7 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
 pub(super) fn wait_for_descriptors() {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
-        tracing::warn!(
-            "too many files are open: work on the disk waits for some to be closed; raise the limit (ulimit -n)"
-        );
+        tracing::warn!("too many open files: disk operations are delayed; raise ulimit -n");
     });
     thread::sleep(PAUSE);
 }

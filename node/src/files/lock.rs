@@ -25,7 +25,7 @@ pub(crate) struct DirLock {
 #[non_exhaustive]
 pub enum LogDirError {
     /// The folder cannot be created.
-    #[error("cannot create the log directory {}: {cause}; create it, or name another one by log.dirs", .dir.display())]
+    #[error("cannot create the log directory {}: {cause}; choose a writable path with log.dirs (--data for seedlog dev)", .dir.display())]
     Create {
         /// The folder.
         dir: PathBuf,
@@ -34,7 +34,7 @@ pub enum LogDirError {
         cause: io::Error,
     },
     /// The lock file cannot be made.
-    #[error("cannot lock the log directory {}: {cause}; this user needs to be able to write there", .dir.display())]
+    #[error("cannot lock the log directory {}: {cause}; this user needs write access to it", .dir.display())]
     Lock {
         /// The folder.
         dir: PathBuf,
@@ -44,7 +44,7 @@ pub enum LogDirError {
     },
     /// Another process uses the folder.
     #[error(
-        "the log directory {} is in use by another process; stop that one, or give this one its own folder",
+        "the log directory {} is in use by another process; stop that process, or use another directory",
         .dir.display()
     )]
     InUse {

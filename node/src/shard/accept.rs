@@ -27,7 +27,7 @@ pub(super) async fn accept<M: Machine + 'static>(
             }
             Err(error) if is_of_peer(&error) => {}
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection; trying again");
+                tracing::warn!(%error, "cannot accept a connection; retrying");
                 tokio::time::sleep(WAIT).await;
             }
         }
@@ -46,7 +46,7 @@ fn admit<M: Machine + 'static>(
     }
     // Answers are whole when they are written; waiting for more would only delay them.
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, %peer, "a connection was gone at once");
+        tracing::debug!(%error, %peer, "connection closed during accept");
         return;
     }
     let (mut read, write) = stream.into_split();
@@ -89,7 +89,7 @@ impl<M: Machine> Shard<M> {
     fn refuse(&mut self, peer: SocketAddr) {
         let now = self.clock.instant();
         if let Some(more) = self.refusals.admit(now) {
-            tracing::warn!(%peer, more, "refused a connection: max.connections.per.ip is reached");
+            tracing::warn!(%peer, more, "rejected connection: max.connections.per.ip reached");
         }
     }
 

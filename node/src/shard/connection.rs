@@ -209,7 +209,7 @@ impl<M: Machine> Shard<M> {
                     if let Some(more) = self.refusals.admit(self.now.instant) {
                         tracing::warn!(
                             peer = %connection.peer, more,
-                            "closed a connection that sent what is no frame: {error}"
+                            "closed connection: {error}"
                         );
                     }
                     self.drop_connection(id);
@@ -284,7 +284,7 @@ impl<M: Machine> Shard<M> {
                 })
             }
             Poll::Ready(Err(error)) => {
-                tracing::debug!(%error, connection = id.0, "a connection failed");
+                tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
                 Poll::Pending
             }
@@ -406,7 +406,7 @@ impl<M: Machine> Shard<M> {
             }
             Flushed::Cold { source, at, len } => self.files.warm(id, source, at, len),
             Flushed::Gone(error) => {
-                tracing::debug!(%error, connection = id.0, "a connection failed");
+                tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
             }
             Flushed::Unreadable(file, fault) => {
@@ -418,7 +418,7 @@ impl<M: Machine> Shard<M> {
 
     /// Gives a connection up because bytes promised to it cannot be had: it would wait for them for ever.
     pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
-        tracing::warn!(%fault, connection = id.0, "closed a connection: bytes promised to it cannot be read");
+        tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
         if self.remove(id) {
             let input = Input::Closed { connection: id };
             self.machine.handle(self.now, input);

@@ -55,7 +55,7 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Orde
     let mut read = match admitted {
         Ok(read) => read,
         Err(error) => {
-            tracing::debug!(%error, host = order.host, port = order.port, "cannot reach a node");
+            tracing::debug!(%error, host = order.host, port = order.port, "cannot connect to node");
             let mut shard = shard.borrow_mut();
             if shard.dials.under_way.remove(&id).is_some() {
                 shard.turn(|shard| shard.feed(Input::Closed { connection: id }));

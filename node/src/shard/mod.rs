@@ -268,7 +268,7 @@ impl<M: Machine> Shard<M> {
             if took >= SLOW_TURN {
                 tracing::warn!(
                     took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
-                    "a turn of the event loop was slow; the longest so far"
+                    "slowest event loop iteration so far"
                 );
             }
         }

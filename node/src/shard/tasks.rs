@@ -73,13 +73,13 @@ pub(super) async fn run<M: Machine + 'static>(
             End::Stopped => break,
             End::Wish if asked => {
                 tracing::warn!(
-                    "stopping at once, asked a second time; what was not flushed is recovered at the next start"
+                    "second signal: exiting immediately; logs will be recovered at the next start"
                 );
                 return Ok(Exit::Forced);
             }
             End::Wish => {
                 asked = true;
-                tracing::info!("stopping; ask again to stop at once");
+                tracing::info!("shutting down; send the signal again to exit immediately");
                 accepting.drain(..).for_each(|task| task.abort());
                 shard.borrow_mut().turn(|shard| shard.feed(Input::Stop));
             }
@@ -91,7 +91,7 @@ pub(super) async fn run<M: Machine + 'static>(
     Ok(match shard.borrow_mut().fatal.take() {
         Some(message) => Exit::Fatal(message),
         None if asked => Exit::Clean,
-        None => Exit::Fatal("the broker stopped by itself".to_owned()),
+        None => Exit::Fatal("the broker stopped unexpectedly".to_owned()),
     })
 }
 
@@ -252,7 +252,7 @@ impl<M: Machine> Shard<M> {
         silent.sort_unstable();
         for id in silent {
             if let Some(connection) = self.connections.get(&id) {
-                tracing::info!(peer = %connection.peer(), "closed a silent connection");
+                tracing::info!(peer = %connection.peer(), "closed idle connection");
             }
             self.drop_connection(id);
         }

@@ -15,13 +15,13 @@ use super::header::CompressionType;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The bytes are not what the codec writes.
-    #[error("{} data is damaged", codec.name())]
+    #[error("{} data is corrupt", codec.name())]
     Corrupt {
         /// The codec.
         codec: CompressionType,
     },
     /// Unpacking would give more bytes than allowed: a decompression bomb, or a limit set too low.
-    #[error("records unpack to more than {limit} bytes")]
+    #[error("records decompress to more than {limit} bytes")]
     OutputLimit {
         /// The limit.
         limit: usize,

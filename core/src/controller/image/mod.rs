@@ -108,7 +108,7 @@ pub enum ReplayError {
         found: String,
     },
     /// A topic begins twice, or under a name that is taken.
-    #[error("topic {name} ({topic_id}) begins a second time")]
+    #[error("topic {name} ({topic_id}) already exists")]
     TopicExists {
         /// The topic.
         topic_id: Uuid,
@@ -122,7 +122,7 @@ pub enum ReplayError {
         topic_id: Uuid,
     },
     /// A partition is not the next one, or there is none to change.
-    #[error("partition {partition_id} of topic {topic_id} does not fit")]
+    #[error("invalid record for partition {partition_id} of topic {topic_id}")]
     Partition {
         /// The topic.
         topic_id: Uuid,

@@ -36,10 +36,10 @@ pub const METADATA_VERSION_MAX: u16 = 2;
 #[non_exhaustive]
 pub enum RecordError {
     /// The bytes end within the head.
-    #[error("metadata record ends within its head")]
+    #[error("metadata record has an incomplete header")]
     Truncated,
     /// The body is longer or shorter than the head says.
-    #[error("metadata record says it has {said} bytes of body, but has {found}")]
+    #[error("metadata record declares a body of {said} bytes, but has {found}")]
     Length {
         /// What the head says.
         said: usize,
@@ -47,9 +47,7 @@ pub enum RecordError {
         found: usize,
     },
     /// The body is beyond any that is ever written.
-    #[error(
-        "metadata record of type {kind} has {bytes} bytes of body, more than any record may have"
-    )]
+    #[error("metadata record of type {kind} is too large: {bytes} bytes")]
     TooLarge {
         /// The record's type.
         kind: u16,

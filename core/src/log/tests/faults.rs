@@ -89,6 +89,7 @@ fn segment_that_was_never_written_leaves_no_file_behind() {
 }
 
 /// What recovery keeps is counted only once it was written again: the cache may show bytes that no sync will make durable.
+/// Regression test for a bug found by single-broker swarm seed 0x18.
 #[test]
 fn batch_that_finds_no_space_to_be_written_again_is_not_believed() {
     let mut host = Host::new(small_config(), fresh());

@@ -214,7 +214,7 @@ fn damaged_or_empty_quorum_state_is_refused_and_never_taken_for_a_new_one() {
             _ => bytes.resize(4096, 0),
         });
         let message = world.start_refused(config());
-        assert!(message.contains("quorum-state is damaged"), "{message}");
+        assert!(message.contains("quorum-state is corrupt"), "{message}");
     }
 }
 
@@ -277,7 +277,7 @@ fn torn_vote_beside_a_log_that_was_synced_is_refused() {
     host.end(&mut world);
     world.disk.put(&format!("{FOLDER}/quorum-state"), b"");
     let refusal = world.start_refused(config());
-    assert!(refusal.contains("is damaged"), "{refusal}");
+    assert!(refusal.contains("is corrupt"), "{refusal}");
 }
 
 /// Settings of a voter whose identity was drawn just now.

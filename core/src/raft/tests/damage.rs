@@ -92,10 +92,7 @@ fn mark_is_durable_a_second_after_the_last_append() {
         bytes[last] ^= 1;
     });
     let message = world.start_refused(small());
-    assert!(
-        message.contains("known to be synced are damaged"),
-        "{message}"
-    );
+    assert!(message.contains("fsynced data is corrupt"), "{message}");
 }
 
 #[test]

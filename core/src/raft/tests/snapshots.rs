@@ -158,7 +158,7 @@ fn damaged_snapshot_is_refused_by_name_once_the_log_starts_behind_it() {
     world.disk.tamper(&snapshots[0], |bytes| bytes.truncate(50));
     let message = world.start_refused(eager());
     assert!(message.contains(&snapshots[0]), "{message}");
-    assert!(message.contains("is damaged"), "{message}");
+    assert!(message.contains("is corrupt"), "{message}");
     world.disk.remove(&snapshots[0]);
     let message = world.start_refused(eager());
     assert!(

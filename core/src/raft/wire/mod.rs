@@ -53,7 +53,7 @@ pub const FETCH_SNAPSHOT: i16 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireFault {
     /// It does not speak of exactly the one partition of the metadata log; Kafka answers INVALID_REQUEST.
-    #[error("not about partition 0 of __cluster_metadata alone")]
+    #[error("expected only partition 0 of __cluster_metadata")]
     Partition,
     /// A field holds what no replica sends.
     #[error("field {field} is out of range")]

@@ -34,8 +34,8 @@ impl LogManager {
         let (Ok(recovery_points), Ok(log_starts)) = (recovery_points, log_starts) else {
             // Without them, corruption cannot be told from a torn tail.
             return Err(
-                "a checkpoint file of the log directory is damaged: restore recovery-point-offset-checkpoint and \
-                 log-start-offset-checkpoint, or remove them to recover every log from its first byte"
+                "a checkpoint file is corrupt: restore recovery-point-offset-checkpoint and log-start-offset-checkpoint, or \
+                 remove them and .kafka_cleanshutdown to recover every log in full (deleted records may reappear)"
                     .to_owned(),
             );
         };

@@ -28,10 +28,10 @@ pub enum SessionError {
     #[error("there is no such fetch session")]
     NotFound,
     /// INVALID_FETCH_SESSION_EPOCH.
-    #[error("the fetch session is at another epoch")]
+    #[error("invalid fetch session epoch")]
     InvalidEpoch,
     /// FETCH_SESSION_TOPIC_ID_ERROR.
-    #[error("the fetch session names topics in another way")]
+    #[error("the fetch session mixes topic names and topic ids")]
     TopicId,
 }
 

@@ -99,10 +99,17 @@ impl Partition {
 
     fn propose(&self, proposal: Option<IsrProposal>, effects: &mut Effects) {
         let Some(proposal) = proposal else { return };
+        let isr: Vec<NodeId> = proposal.isr.iter().map(|member| member.node).collect();
+        effects.events.push(Event::IsrChanging {
+            partition: self.name.clone(),
+            epoch: proposal.id.leader_epoch,
+            from: self.assignment.isr.clone(),
+            to: isr.clone(),
+        });
         effects.events.push(Event::IsrProposed {
             partition: self.name.clone(),
             epoch: proposal.id.leader_epoch,
-            isr: proposal.isr.iter().map(|member| member.node).collect(),
+            isr,
         });
         effects.duties.push(PartitionDuty::ProposeIsr(proposal));
     }

@@ -71,6 +71,7 @@ fn follower_opens_its_log_at_once() {
     assert!(wants_open(&mut partitions, slot));
 }
 
+/// Regression test for a bug found by cluster swarm seed 0x1d.
 #[test]
 fn follower_of_a_leader_that_is_elected_later_opens_its_log_then() {
     let (mut partitions, slot) = with_one(None);

@@ -33,6 +33,7 @@ fn swarm(seeds: std::ops::Range<u64>, rule: FlushRule) {
     );
 }
 
+/// Regression test for a bug found by cluster swarm seed 0x5fd.
 #[test]
 fn durable_copies_survive_crashes_and_power_losses() {
     swarm(0..120, FlushRule::Durable);

@@ -210,6 +210,7 @@ fn late_copy_of_a_refused_proposal_is_refused_though_its_member_is_eligible_agai
     assert_eq!(alter(&mut desk, 1, anew), ErrorCode::None);
 }
 
+/// Regression test for a bug found by cluster swarm seed 0x50a.
 #[test]
 fn leader_that_leaves_hands_over_and_stays_eligible() {
     let mut desk = desk();
