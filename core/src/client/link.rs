@@ -23,6 +23,8 @@ pub(super) struct InFlight<T> {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     pub(super) sent: Instant,
+    /// How long the broker may hold the request on purpose (a long poll, a rebalance).
+    pub(super) held_ms: u64,
     pub(super) deadline: Instant,
     pub(super) tag: T,
 }
@@ -103,6 +105,23 @@ impl<T> Link<T> {
 
     pub(super) fn sent(&mut self, request: InFlight<T>) {
         self.in_flight.push_back(request);
+    }
+
+    /// Allows the broker to hold the newest request for this much longer.
+    pub(super) fn allow_hold(&mut self, held_ms: u64) {
+        if let Some(newest) = self.in_flight.back_mut() {
+            newest.held_ms = held_ms;
+            newest.deadline = newest.deadline.plus_millis(held_ms);
+        }
+    }
+
+    /// Returns the time from which a response or a connection is expected.
+    pub(super) fn expected_from(&self) -> Option<Instant> {
+        if self.is_coming() {
+            return Some(self.begun);
+        }
+        self.oldest()
+            .map(|oldest| oldest.sent.plus_millis(oldest.held_ms))
     }
 
     pub(super) fn answered(&mut self) -> Option<InFlight<T>> {

@@ -179,13 +179,25 @@ impl<T> Network<T> {
         let patience = self.config.broker_patience_ms;
         let links = self.links.values();
         let links = links.filter_map(|link| link.wakes(now, patience));
-        links.chain(self.refresh.due().filter(|at| *at > now)).min()
+        let refreshes = self.refresh.due().into_iter().chain(self.stall_check_at());
+        links.chain(refreshes.filter(|at| *at > now)).min()
     }
 
     /// Says whether requests can be sent to a broker; starts to connect if not.
+    ///
+    /// A dead broker cannot redirect its clients, so metadata is refreshed for as long as a needed broker is unreachable.
     pub(super) fn ensure(&mut self, now: Instant, peer: Peer) -> bool {
+        self.connect(now, peer);
+        let link = self.links.get(&peer);
+        if link.is_none_or(|link| link.failures() > 0) {
+            self.refresh.request();
+        }
+        link.is_some_and(Link::is_ready)
+    }
+
+    fn connect(&mut self, now: Instant, peer: Peer) {
         let Some(link) = self.links.get_mut(&peer) else {
-            return false;
+            return;
         };
         if link.may_connect(now) {
             self.next_connection += 1;
@@ -196,7 +208,6 @@ impl<T> Network<T> {
             self.by_connection.insert(connection, peer);
             self.outputs.push_back(Wire::Connect(connection, address));
         }
-        self.links.get(&peer).is_some_and(Link::is_ready)
     }
 
     /// Says whether a broker owes an answer for so long that others are asked where they can help.
@@ -248,7 +259,7 @@ impl<T> Network<T> {
         let next = draw.checked_rem(choices.len());
         match next.and_then(|at| choices.get(at).copied()) {
             Some(peer) => {
-                self.ensure(now, peer);
+                self.connect(now, peer);
                 None
             }
             None => best.map(|(.., peer)| peer),
@@ -275,6 +286,13 @@ impl<T> Network<T> {
         tag: T,
     ) -> Result<(), EncodeError> {
         self.transmit(now, peer, version, request, Tag::Caller(tag))
+    }
+
+    /// Allows `peer` to hold the request that was just sent for `held_ms` before the request timeout starts.
+    pub(super) fn allow_hold(&mut self, peer: Peer, held_ms: u64) {
+        if let Some(link) = self.links.get_mut(&peer) {
+            link.allow_hold(held_ms);
+        }
     }
 
     /// Sends a request that is never answered: Produce with acks=0. Says whether it was handed out.
@@ -335,6 +353,7 @@ impl<T> Network<T> {
             api: R::API,
             version,
             sent: now,
+            held_ms: 0,
             deadline,
             tag,
         };

@@ -21,6 +21,13 @@ use crate::{
     time::Instant,
 };
 
+/// A frozen or partitioned broker closes no connection. While one is this late, metadata is refreshed at this interval.
+pub(super) const STALL_MS: u64 = 2_000;
+
+/// After this many refreshes in quick succession the next goes to another broker: one that is partitioned from the controller
+/// returns the same stale leaders forever.
+const ROTATE_AFTER: u32 = 5;
+
 /// What metadata is wanted and when it is next asked for.
 #[derive(Clone, Debug)]
 pub(super) struct Refresh {
@@ -37,6 +44,11 @@ pub(super) struct Refresh {
     not_before: Instant,
     /// When the last answer is too old.
     stale_at: Instant,
+    /// When the last response arrived.
+    updated_at: Instant,
+    /// Responses in quick succession, and the brokers that sent them.
+    streak: u32,
+    responders: BTreeSet<Peer>,
 }
 
 impl Refresh {
@@ -50,6 +62,9 @@ impl Refresh {
             failures: 0,
             not_before: Instant::ORIGIN,
             stale_at: Instant::NEVER,
+            updated_at: Instant::ORIGIN,
+            streak: 0,
+            responders: BTreeSet::new(),
         }
     }
 
@@ -71,6 +86,23 @@ impl Refresh {
         self.topics.remove(topic);
     }
 
+    /// Returns whether no refresh is requested or in flight.
+    pub(super) fn is_settled(&self) -> bool {
+        !self.needed && self.asked.is_empty()
+    }
+
+    fn record_response(&mut self, now: Instant, peer: Peer) {
+        if now > self.updated_at.plus_millis(2 * STALL_MS) {
+            self.streak = 0;
+        }
+        self.updated_at = now;
+        self.streak = self.streak.saturating_add(1);
+        if self.streak == 1 || self.responders.contains(&peer) {
+            self.responders.clear();
+        }
+        self.responders.insert(peer);
+    }
+
     /// Returns when metadata is next to be asked for.
     pub(super) fn due(&self) -> Option<Instant> {
         if !self.asked.is_empty() {
@@ -84,13 +116,32 @@ impl Refresh {
 }
 
 impl<T> Network<T> {
+    /// Returns when to check whether another broker has taken over from one that does not respond.
+    pub(super) fn stall_check_at(&self) -> Option<Instant> {
+        if self.cluster.brokers.len() < 2 || !self.refresh.is_settled() {
+            return None;
+        }
+        let since = self.links.values().filter_map(Link::expected_from).min()?;
+        Some(since.max(self.refresh.updated_at).plus_millis(STALL_MS))
+    }
+
     /// Asks for metadata if it is time and a broker is ready to be asked.
     pub(super) fn refresh_metadata(&mut self, now: Instant) {
+        if self.stall_check_at().is_some_and(|at| at <= now) {
+            self.refresh.request();
+        }
         if self.refresh.due().is_none_or(|at| at > now) {
             return;
         }
         let asked = self.refresh.asked.clone();
-        let peer = self.any_peer(now, &asked);
+        let rotates = asked.is_empty() && self.refresh.streak >= ROTATE_AFTER;
+        let avoided = if rotates {
+            &self.refresh.responders
+        } else {
+            &asked
+        }
+        .clone();
+        let peer = self.any_peer(now, &avoided);
         let Some(peer) = peer.filter(|peer| !asked.contains(peer)) else {
             return;
         };
@@ -167,6 +218,7 @@ impl<T> Network<T> {
         self.cluster.topics.retain(|name, _| wanted.contains(name));
         self.refresh.asked.clear();
         self.refresh.failures = 0;
+        self.refresh.record_response(now, peer);
         let wait = self.retry_backoff().wait_ms(1, &mut self.rng);
         self.refresh.not_before = now.plus_millis(wait);
         self.refresh.stale_at = now.plus_millis(self.config.metadata_max_age_ms);

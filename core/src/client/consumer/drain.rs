@@ -75,7 +75,6 @@ impl Consumer {
 
     /// An answer is used up: the partition may be asked for again.
     fn drained(&mut self, fetched: &Fetched, position: Offset) {
-        let now = self.now;
         let Some(assigned) = self.assigned.get_mut(&fetched.partition) else {
             return;
         };
@@ -96,9 +95,6 @@ impl Consumer {
                 partition: fetched.partition.clone(),
                 offset: position,
             });
-        }
-        if self.fetched.is_empty() {
-            self.fetch(now);
         }
     }
 

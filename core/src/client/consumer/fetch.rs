@@ -107,7 +107,10 @@ impl Consumer {
                 let fault = ConsumeFault::Refused(ErrorCode::InvalidTopicException);
                 self.stop(&partition, None, fault);
             }
+            return;
         }
+        self.network
+            .allow_hold(peer, self.config.fetch_max_wait_ms.into());
     }
 
     fn request(&self, asked: &[AskedFetch]) -> FetchRequestData {

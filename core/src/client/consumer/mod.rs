@@ -294,6 +294,11 @@ impl ClientMachine for Consumer {
             if !self.drain() {
                 return None;
             }
+            // A full pump: a partition may have lost its leader while its records were buffered.
+            if self.fetched.is_empty() {
+                self.pump();
+                self.take_replies();
+            }
         }
     }
 

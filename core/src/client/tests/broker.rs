@@ -99,6 +99,10 @@ pub(super) struct Cast {
     pub(super) down: Vec<i32>,
     /// Who takes connections and requests, and does nothing with them.
     pub(super) silent: Vec<i32>,
+    /// Brokers that metadata omits.
+    pub(super) fenced: Vec<i32>,
+    /// Brokers that always return this metadata.
+    pub(super) stale: BTreeMap<NodeId, MetadataResponseData>,
     /// How often the topics were deleted and created anew.
     pub(super) recreated: u8,
     pub(super) logs: BTreeMap<TopicPartition, Log>,
@@ -212,6 +216,9 @@ impl Cast {
         let (version, id) = (request.header.version, request.header.correlation_id);
         let body: ResponseBody = match &request.body {
             RequestBody::ApiVersions(_) => self.versions(refusal).into(),
+            RequestBody::Metadata(_) if self.stale.contains_key(&node) => {
+                self.stale[&node].clone().into()
+            }
             RequestBody::Metadata(body) => self.metadata(body).into(),
             RequestBody::ListOffsets(body) => self.offsets(node, body, refusal).into(),
             RequestBody::Produce(body) => self.produce(node, body, refusal).into(),
@@ -238,8 +245,11 @@ impl Cast {
         }
     }
 
-    fn metadata(&self, body: &MetadataRequestData) -> MetadataResponseData {
-        let brokers = self.brokers.iter();
+    pub(super) fn metadata(&self, body: &MetadataRequestData) -> MetadataResponseData {
+        let brokers = self
+            .brokers
+            .iter()
+            .filter(|(id, _)| !self.fenced.contains(&id.0));
         let brokers = brokers.map(|(id, address)| MetadataResponseBroker {
             node_id: id.0,
             host: KafkaString::from(address.host.to_string()),

@@ -4,5 +4,6 @@ mod administering;
 mod broker;
 mod connecting;
 mod consuming;
+mod failover;
 mod producing;
 mod world;
