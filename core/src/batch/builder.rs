@@ -32,6 +32,17 @@ impl ProducerState {
         producer_epoch: NO_PRODUCER_EPOCH,
         base_sequence: NO_SEQUENCE,
     };
+
+    /// Returns a copy of a built batch with this producer state and a matching CRC.
+    pub(crate) fn stamp(self, batch: &[u8]) -> Bytes {
+        let mut bytes = batch.to_vec();
+        bytes[PRODUCER_ID_AT..][..8].copy_from_slice(&self.producer_id.to_be_bytes());
+        bytes[PRODUCER_EPOCH_AT..][..2].copy_from_slice(&self.producer_epoch.to_be_bytes());
+        bytes[BASE_SEQUENCE_AT..][..4].copy_from_slice(&self.base_sequence.to_be_bytes());
+        let crc = crc32c::crc32c(&bytes[ATTRIBUTES_AT..]);
+        bytes[CRC_AT..][..4].copy_from_slice(&crc.to_be_bytes());
+        bytes.into()
+    }
 }
 
 /// One record to append.

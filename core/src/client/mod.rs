@@ -13,12 +13,17 @@ mod boundary;
 mod cluster;
 mod config;
 mod consumer;
+mod extended_admin;
+mod group;
+mod group_requests;
+mod hedge;
 mod link;
 mod negotiate;
 mod network;
 mod offsets;
 mod producer;
 mod refresh;
+mod request;
 
 #[cfg(test)]
 mod tests;
@@ -35,8 +40,14 @@ pub use consumer::{
     ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
     FetchAnswer, OffsetReset, StartAt,
 };
+pub use extended_admin::{
+    AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
+    GroupListing, MemberDescription,
+};
+pub use group::{GroupConfig, GroupConsumer, GroupEvent};
 pub use offsets::{ListedOffset, OffsetSpec};
 pub use producer::{
-    Acks, DeliveryReport, Failure, Header, Outcome, ProduceRecord, Producer, ProducerConfig,
-    SendError, Sent, murmur2, partition_for_key,
+    Acks, DeliveryReport, Failure, Header, Idempotence, IdempotenceError, Outcome, ProduceRecord,
+    Producer, ProducerConfig, SendError, Sent, murmur2, partition_for_key,
 };
+pub use request::RequestError;

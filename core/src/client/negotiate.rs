@@ -13,14 +13,17 @@ use crate::{
     time::Instant,
 };
 
+pub(super) fn request() -> ApiVersionsRequestData {
+    ApiVersionsRequestData {
+        client_software_name: KafkaString::from_static("seedlog"),
+        client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
+        ..Default::default()
+    }
+}
+
 impl<T> Network<T> {
     pub(super) fn negotiate(&mut self, now: Instant, peer: Peer, version: i16) {
-        let request = ApiVersionsRequestData {
-            client_software_name: KafkaString::from_static("seedlog"),
-            client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
-            ..Default::default()
-        };
-        let sent = self.transmit(now, peer, version, &request, Tag::Negotiate);
+        let sent = self.transmit(now, peer, version, &request(), Tag::Negotiate);
         if sent.is_err() {
             self.close(now, peer, Loss::NotSent);
         }

@@ -29,6 +29,8 @@ pub(super) enum Peer {
     Broker(NodeId),
     /// An address of the bootstrap list, by position; who answers there is not known.
     Bootstrap(usize),
+    /// A group member's own connection to its coordinator: a held JoinGroup blocks every request behind it.
+    Coordinator,
 }
 
 /// What a request was for.
@@ -84,6 +86,7 @@ pub(super) struct Network<T> {
     outputs: VecDeque<Wire>,
     replies: VecDeque<Reply<T>>,
     next_connection: u64,
+    connection_step: u64,
     next_correlation: i32,
 }
 
@@ -110,9 +113,16 @@ impl<T> Network<T> {
             outputs: VecDeque::new(),
             replies: VecDeque::new(),
             next_connection: 0,
+            connection_step: 1,
             next_correlation: 0,
             config,
         }
+    }
+
+    /// Gives two unused networks disjoint connection ids, so that one driver serves both. Each ignores the other's inputs.
+    pub(super) const fn interleave<U>(&mut self, other: &mut Network<U>) {
+        (self.next_connection, self.connection_step) = (0, 2);
+        (other.next_connection, other.connection_step) = (1, 2);
     }
 
     /// Takes one input; the machine then takes the replies and calls [`pump`](Self::pump).
@@ -200,7 +210,7 @@ impl<T> Network<T> {
             return;
         };
         if link.may_connect(now) {
-            self.next_connection += 1;
+            self.next_connection += self.connection_step;
             let connection = ConnectionId(self.next_connection);
             let patience = self.config.connection_setup_timeout_ms;
             link.begin(connection, now, now.plus_millis(patience));
@@ -230,7 +240,8 @@ impl<T> Network<T> {
     /// Brokers that are silent, or that were `asked` already, are returned only if there is no other
     /// to try.
     pub(super) fn any_peer(&mut self, now: Instant, asked: &BTreeSet<Peer>) -> Option<Peer> {
-        let ready = self.links.iter().filter(|(_, link)| link.is_ready());
+        let links = self.links.range(..Peer::Coordinator);
+        let ready = links.clone().filter(|(_, link)| link.is_ready());
         let ranked = ready.map(|(peer, link)| {
             let is_silent = self.is_silent(now, link);
             (is_silent, asked.contains(peer), link.in_flight(), *peer)
@@ -239,8 +250,10 @@ impl<T> Network<T> {
         if let Some((false, false, _, peer)) = best {
             return Some(peer);
         }
-        let mut links = self.links.values();
-        if links.any(|link| link.is_coming() && !self.is_silent(now, link)) {
+        if links
+            .clone()
+            .any(|(_, link)| link.is_coming() && !self.is_silent(now, link))
+        {
             return None;
         }
         // The bootstrap list again when no broker known by name answers.
@@ -249,9 +262,7 @@ impl<T> Network<T> {
             .links
             .iter()
             .all(|(peer, link)| !known(peer) || link.failures() > 1 || self.is_silent(now, link));
-        let choices: Vec<Peer> = self
-            .links
-            .iter()
+        let choices: Vec<Peer> = links
             .filter(|(peer, link)| link.may_connect(now) && (lost || known(peer)))
             .map(|(peer, _)| *peer)
             .collect();

@@ -45,7 +45,7 @@ pub(super) struct Refresh {
     /// When the last answer is too old.
     stale_at: Instant,
     /// When the last response arrived.
-    updated_at: Instant,
+    pub(super) updated_at: Instant,
     /// Responses in quick succession, and the brokers that sent them.
     streak: u32,
     responders: BTreeSet<Peer>,
@@ -254,6 +254,7 @@ impl<T> Network<T> {
         }
         let stays = |peer: &Peer, link: &Link<Tag<T>>| match peer {
             Peer::Broker(id) => brokers.contains_key(id),
+            Peer::Coordinator => true,
             // The bootstrap list is for when no broker can be reached.
             Peer::Bootstrap(_) => {
                 link.connection().is_none() || (link.is_ready() && link.in_flight() > 0)

@@ -7,7 +7,7 @@ use super::{
     describe,
 };
 use crate::{
-    client::{OffsetSpec, network::Peer, offsets},
+    client::{OffsetSpec, network::Peer, offsets, request::wire},
     ids::{Offset, TopicName, TopicPartition},
     protocol::{
         ApiKey, ClientRequest, KafkaString,
@@ -150,10 +150,6 @@ impl Admin {
             self.finish(id, Some(AdminError::Unencodable));
         }
     }
-}
-
-fn wire(text: &str) -> KafkaString {
-    KafkaString::from(text.to_owned())
 }
 
 fn topics(units: &BTreeSet<Unit>) -> Vec<TopicName> {

@@ -119,7 +119,7 @@ pub struct ApiError {
 }
 
 impl ApiError {
-    pub(super) fn of(code: i16, message: Option<&str>) -> Result<(), Self> {
+    pub(in crate::client) fn of(code: i16, message: Option<&str>) -> Result<(), Self> {
         let code = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         if code.is_error() {
             let message = message.map(str::to_owned);

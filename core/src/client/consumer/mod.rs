@@ -152,6 +152,30 @@ impl Consumer {
         &self.network.cluster
     }
 
+    /// Lets `other` run on the same driver.
+    pub(super) const fn share_driver<T>(&mut self, other: &mut Network<T>) {
+        self.network.interleave(other);
+    }
+
+    /// Drops all partitions with their undelivered records and events. Metadata is kept for the next assignment.
+    pub(super) fn clear_assignment(&mut self) {
+        self.assigned.clear();
+        self.fetched.clear();
+        self.events.clear();
+    }
+
+    /// Drops the events of failed fetches, which would pile up while no events are taken.
+    pub(super) fn discard_fetch_errors(&mut self) {
+        self.events.retain(
+            |event| !matches!(event, ConsumerEvent::Answer(response) if response.error.is_error()),
+        );
+    }
+
+    /// Returns the next output that is not an event.
+    pub(super) fn poll_network<E>(&mut self) -> Option<ClientOutput<E>> {
+        self.network.poll_output()
+    }
+
     fn pump(&mut self) {
         self.kicked = false;
         self.watch_topics(self.now);
@@ -244,7 +268,12 @@ impl Consumer {
         assigned.map_or(1, |assigned| assigned.failures.saturating_add(1))
     }
 
-    fn stop(&mut self, partition: &TopicPartition, offset: Option<Offset>, fault: ConsumeFault) {
+    pub(super) fn stop(
+        &mut self,
+        partition: &TopicPartition,
+        offset: Option<Offset>,
+        fault: ConsumeFault,
+    ) {
         if let Some(assigned) = self.assigned.get_mut(partition) {
             assigned.position = Position::Stopped;
         }

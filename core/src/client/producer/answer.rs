@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Asked, Failure, Outcome, Producer, queue::Sealed};
+use super::{Asked, Failure, Outcome, Producer, idempotence::sequencer, queue::Sealed};
 use crate::{
     client::network::Loss,
     ids::{TopicPartition, Uuid},
+    planted::Planted,
     protocol::{
         ErrorCode,
         messages::{ProduceResponseData, wire::produce_response::PartitionProduceResponse},
@@ -62,6 +63,11 @@ impl Producer {
                         batch.last_error = ErrorCode::NetworkException;
                     }
                 }
+                if self.planted.has(Planted::B78)
+                    && let Some(sequencer) = sequencer(&mut self.idempotent, &one.partition)
+                {
+                    sequencer.on_gap();
+                }
                 self.retry(one.partition, batch, Failure::ConnectionLost);
             }
         }
@@ -85,7 +91,9 @@ impl Producer {
         if let Some(queue) = self.queues.get_mut(&partition) {
             queue.refusal = error.is_error().then(|| (error, message.clone()));
         }
-        if error == ErrorCode::None {
+        if error == ErrorCode::None
+            || (error == ErrorCode::DuplicateSequenceNumber && batch.stamp.is_some())
+        {
             let append_time = answer.log_append_time_ms;
             let outcome = Outcome::Delivered {
                 base_offset: answer.base_offset,
@@ -109,6 +117,21 @@ impl Producer {
                 }
                 Err(batch) => self.finish(partition, batch, Failure::Refused(error)),
             }
+            return;
+        }
+        if let Some(stamp) = batch.stamp
+            && matches!(
+                error,
+                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId
+            )
+        {
+            // Behind an unresolved batch this error is expected, and retrying in order fixes it.
+            if stamp.sent_as_oldest
+                && let Some(sequencer) = sequencer(&mut self.idempotent, &partition)
+            {
+                sequencer.on_gap();
+            }
+            self.retry(partition, batch, Failure::Refused(error));
             return;
         }
         if !error.is_retriable() {
@@ -174,5 +197,8 @@ const fn excludes_write(error: ErrorCode) -> bool {
             | ErrorCode::PolicyViolation
             | ErrorCode::UnsupportedCompressionType
             | ErrorCode::InvalidRecord
+            | ErrorCode::OutOfOrderSequenceNumber
+            | ErrorCode::UnknownProducerId
+            | ErrorCode::InvalidProducerEpoch
     )
 }

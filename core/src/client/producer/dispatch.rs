@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Acks, Asked, Failure, Outcome, Producer, queue::Sealed};
+use super::{
+    Acks, Asked, Failure, Outcome, Producer, Request, idempotence::sequencer, queue::Sealed,
+};
 use crate::{
     client::network::Peer,
     ids::{NodeId, TopicPartition, Uuid},
@@ -23,6 +25,8 @@ impl Producer {
     /// Sends what is ready to leaders that are ready.
     pub(super) fn dispatch(&mut self, now: Instant) {
         loop {
+            self.restart_sequences();
+            self.request_producer_id(now);
             self.seal_due(now);
             let mut progress = false;
             for (leader, partitions) in self.sendable(now) {
@@ -59,7 +63,10 @@ impl Producer {
         let ordered = self.config.is_ordered();
         let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
         for (partition, queue) in &self.queues {
-            if !queue.can_send(now, ordered) {
+            let idempotent = self.idempotent.as_ref();
+            if !queue.can_send(now, ordered)
+                || idempotent.is_some_and(|state| !state.may_send(now, partition, queue))
+            {
                 continue;
             }
             match self.network.cluster.leader(partition) {
@@ -131,7 +138,7 @@ impl Producer {
         let lost: Vec<_> = lost.collect();
         if self
             .network
-            .send(now, peer, version, &request, asked)
+            .send(now, peer, version, &request, Request::Produce(asked))
             .is_err()
         {
             for (partition, first) in lost {
@@ -151,17 +158,18 @@ impl Producer {
         let mut batches = Vec::new();
         for partition in partitions {
             let topic_id = self.network.cluster.topic_id(&partition.topic);
-            let ready = self
-                .queues
-                .get_mut(&partition)
-                .map(|queue| &mut queue.ready);
-            let Some(ready) = ready else { continue };
-            let size = ready.front().map_or(0, |batch| batch.bytes.len());
+            let Some(queue) = self.queues.get_mut(&partition) else {
+                continue;
+            };
+            let size = queue.ready.front().map_or(0, |batch| batch.bytes.len());
             if size > room && !batches.is_empty() {
                 break;
             }
             room = room.saturating_sub(size);
-            if let Some(batch) = ready.pop_front() {
+            if let Some(mut batch) = queue.ready.pop_front() {
+                if let Some(sequencer) = sequencer(&mut self.idempotent, &partition) {
+                    sequencer.prepare(&mut batch, queue.in_flight.is_empty());
+                }
                 let first = batch.first;
                 let asked = Asked {
                     partition,

@@ -10,36 +10,51 @@
 //! | an error or a timeout, and some transmission was lost or may have been appended | [`Outcome::Unknown`] |
 //! | `acks=0` | [`Outcome::Unacknowledged`] |
 //!
-//! A batch that was transmitted several times may be in the log several times: the producer is not
-//! idempotent, its batches carry no producer id.
+//! A batch that was transmitted several times may be in the log several times, unless the producer is
+//! [idempotent](Producer::idempotent).
 
 mod answer;
 mod config;
 mod dispatch;
+mod idempotence;
 mod partitioner;
 mod queue;
 mod record;
+mod sequencer;
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub use self::{
     config::{Acks, ProducerConfig},
+    idempotence::{Idempotence, IdempotenceError},
     partitioner::{murmur2, partition_for_key},
     record::{DeliveryReport, Failure, Header, Outcome, ProduceRecord, SendError, Sent},
 };
 use self::{
+    idempotence::{IdempotentState, sequencer},
     partitioner::Sticky,
     queue::{Added, Queue, Sealed},
 };
 use super::{
     ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster,
-    network::{Loss, Network, Reply},
+    network::{Loss, Network, Peer, Reply},
 };
 use crate::{
     ids::{TopicName, TopicPartition, Uuid},
-    protocol::{ErrorCode, messages::ProduceRequestData},
+    planted::PlantedSet,
+    protocol::{
+        ErrorCode,
+        messages::{InitProducerIdRequestData, ProduceRequestData},
+    },
     time::{Instant, Now, Timestamp},
 };
+
+/// A request in flight.
+#[derive(Debug)]
+enum Request {
+    Produce(Vec<Asked>),
+    InitProducerId(Peer),
+}
 
 /// A batch that a request carries.
 #[derive(Debug)]
@@ -61,7 +76,9 @@ struct Undecided {
 #[derive(Debug)]
 pub struct Producer {
     config: ProducerConfig,
-    network: Network<Vec<Asked>>,
+    network: Network<Request>,
+    idempotent: Option<IdempotentState>,
+    planted: PlantedSet,
     undecided: BTreeMap<TopicName, VecDeque<Undecided>>,
     sticky: BTreeMap<TopicName, Sticky>,
     queues: BTreeMap<TopicPartition, Queue>,
@@ -88,6 +105,8 @@ impl Producer {
         Self {
             config,
             network: Network::new(client),
+            idempotent: None,
+            planted: PlantedSet::NONE,
             undecided: BTreeMap::new(),
             sticky: BTreeMap::new(),
             queues: BTreeMap::new(),
@@ -173,6 +192,53 @@ impl Producer {
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.network.cluster
+    }
+
+    /// Enables planted bugs; the set is always empty in a release.
+    pub const fn plant(&mut self, planted: PlantedSet) {
+        self.planted = planted;
+    }
+
+    fn take_replies(&mut self) {
+        while let Some(reply) = self.network.poll_reply() {
+            match reply {
+                Reply::Answer {
+                    peer,
+                    tag: Request::Produce(batches),
+                    version,
+                    frame,
+                } => {
+                    match self
+                        .network
+                        .decode::<ProduceRequestData>(self.now, peer, version, &frame)
+                    {
+                        Some(response) => self.on_answer(batches, version, response),
+                        None => self.on_lost(batches, Loss::Malformed),
+                    }
+                }
+                Reply::Lost {
+                    tag: Request::Produce(batches),
+                    loss,
+                } => self.on_lost(batches, loss),
+                Reply::Answer {
+                    peer,
+                    tag: Request::InitProducerId(sent_to),
+                    version,
+                    frame,
+                } => {
+                    let response = self
+                        .network
+                        .decode::<InitProducerIdRequestData>(self.now, peer, version, &frame);
+                    self.on_producer_id(sent_to, idempotence::producer_id(response));
+                }
+                Reply::Lost {
+                    tag: Request::InitProducerId(sent_to),
+                    ..
+                } => {
+                    self.on_producer_id(sent_to, Err(ErrorCode::NetworkException));
+                }
+            }
+        }
     }
 
     fn pump(&mut self) {
@@ -301,6 +367,14 @@ impl Producer {
     }
 
     fn report(&mut self, partition: TopicPartition, batch: Sealed, outcome: Outcome) {
+        if let Some(sequencer) =
+            sequencer(&mut self.idempotent, &partition).filter(|_| batch.stamp.is_some())
+        {
+            match outcome {
+                Outcome::Delivered { .. } => sequencer.on_delivered(self.now),
+                _ => sequencer.on_abandoned(),
+            }
+        }
         self.release(batch.records.len(), batch.memory);
         self.reports.push_back(DeliveryReport {
             partition: Some(partition),
@@ -326,32 +400,9 @@ impl ClientMachine for Producer {
     fn handle(&mut self, now: Now, input: ClientInput) {
         self.now = self.now.max(now.instant);
         self.network.handle(self.now, input);
-        while let Some(reply) = self.network.poll_reply() {
-            match reply {
-                Reply::Answer {
-                    peer,
-                    tag,
-                    version,
-                    frame,
-                } => {
-                    let answer = self
-                        .network
-                        .decode::<ProduceRequestData>(self.now, peer, version, &frame);
-                    match answer {
-                        Some(answer) => self.on_answer(tag, version, answer),
-                        None => self.on_lost(tag, Loss::Malformed),
-                    }
-                }
-                Reply::Lost { tag, loss } => self.on_lost(tag, loss),
-            }
-        }
+        self.take_replies();
         self.pump();
-        // What was lost while pumping is put back, to be sent when its back-off is over.
-        while let Some(reply) = self.network.poll_reply() {
-            if let Reply::Lost { tag, loss } = reply {
-                self.on_lost(tag, loss);
-            }
-        }
+        self.take_replies();
     }
 
     fn poll_output(&mut self) -> Option<ClientOutput<DeliveryReport>> {
@@ -371,6 +422,11 @@ impl ClientMachine for Producer {
         queues
             .filter_map(|queue| queue.wakes(self.now, linger, timeout))
             .chain(undecided.map(|first| first.since.plus_millis(block)))
+            .chain(
+                self.idempotent
+                    .as_ref()
+                    .and_then(|state| state.deadline(self.now)),
+            )
             .chain(self.network.deadline(self.now))
             .min()
     }

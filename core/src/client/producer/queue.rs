@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::{ProduceRecord, Sent};
+use super::{ProduceRecord, Sent, sequencer::Stamp};
 use crate::{
     batch::{BatchBuilder, BuildError, Compression, NewRecord, RecordHeader, Records},
     protocol::ErrorCode,
@@ -26,6 +26,8 @@ pub(super) struct Sealed {
     /// The number of its first record among those of its producer: batches keep this order.
     pub(super) first: u64,
     pub(super) bytes: Bytes,
+    /// The sequence number in `bytes`, from the first transmission by an idempotent producer.
+    pub(super) stamp: Option<Stamp>,
     pub(super) records: Vec<Sent>,
     pub(super) memory: usize,
     pub(super) created: Instant,
@@ -42,10 +44,22 @@ impl Sealed {
         self.refusals == self.transmissions
     }
 
+    pub(super) fn set_stamp(&mut self, stamp: Stamp) {
+        self.bytes = stamp.state.stamp(&self.bytes);
+        self.stamp = Some(stamp);
+    }
+
     /// Makes two batches of one that the broker finds too large.
     pub(super) fn split(self, compression: Compression) -> Result<[Self; 2], Self> {
         match self.halves(compression) {
-            Some(halves) => Ok(halves),
+            Some([mut front, mut back]) => {
+                // The halves take over the sequence numbers, so later batches keep theirs.
+                if let Some(stamp) = self.stamp {
+                    front.set_stamp(stamp);
+                    back.set_stamp(stamp.after(&front));
+                }
+                Ok([front, back])
+            }
             None => Err(self),
         }
     }
@@ -190,6 +204,7 @@ impl Queue {
         self.ready.push_back(Sealed {
             first,
             bytes,
+            stamp: None,
             records: open.records,
             memory: open.memory,
             created: open.created,

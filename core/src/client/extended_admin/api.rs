@@ -1,0 +1,134 @@
+//! The requests of an [`ExtendedAdmin`](super::ExtendedAdmin) and their responses.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    client::{CallId, RequestError},
+    ids::{NodeId, Offset, TopicPartition},
+    protocol::{ErrorCode, VersionRange},
+};
+
+/// An operation on groups or feature levels.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AdminRequest {
+    /// Lists the groups of all coordinators.
+    ListGroups,
+    /// Describes a classic or KIP-848 group. Fails with GROUP_ID_NOT_FOUND if there is none.
+    DescribeGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Fetches all committed offsets of a group.
+    FetchOffsets {
+        /// The group id.
+        group: String,
+    },
+    /// Sets committed offsets of a group that has no members.
+    CommitOffsets {
+        /// The group id.
+        group: String,
+        /// The new offsets.
+        offsets: BTreeMap<TopicPartition, Offset>,
+    },
+    /// Deletes a group that has no members, with its offsets.
+    DeleteGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Fetches the feature levels from every live broker.
+    DescribeFeatures,
+    /// Raises finalized feature levels.
+    UpdateFeatures {
+        /// The new level of each feature.
+        levels: BTreeMap<String, i16>,
+        /// Only checks whether the update would succeed.
+        validate_only: bool,
+    },
+}
+
+/// The result of an [`AdminRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum AdminResponse {
+    /// For `ListGroups`, by group id.
+    Groups(BTreeMap<String, GroupListing>),
+    /// For `DescribeGroup`.
+    Group(GroupDescription),
+    /// For `FetchOffsets`.
+    Offsets(BTreeMap<TopicPartition, Offset>),
+    /// For `CommitOffsets`: the error code of each partition.
+    Committed(BTreeMap<TopicPartition, ErrorCode>),
+    /// For `DescribeFeatures`.
+    Features(BTreeMap<NodeId, BrokerFeatures>),
+    /// For `DeleteGroup` and `UpdateFeatures`.
+    Done,
+}
+
+/// A listed group. A field is empty if the broker is too old to report it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupListing {
+    /// `classic`, or `consumer` for a KIP-848 group.
+    pub group_type: String,
+    /// The embedded protocol, such as `consumer` or `connect`; empty if the group only stores offsets.
+    pub protocol_type: String,
+    /// The state, such as `Stable` or `Empty`.
+    pub state: String,
+}
+
+/// A group with its members.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupDescription {
+    /// `classic`, or `consumer` for a KIP-848 group.
+    pub group_type: String,
+    /// The state, such as `Stable` or `Empty`.
+    pub state: String,
+    /// The assignor; empty if none is selected.
+    pub assignor: String,
+    /// The broker that coordinates the group.
+    pub coordinator: NodeId,
+    /// The members.
+    pub members: Vec<MemberDescription>,
+}
+
+/// A member of a group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberDescription {
+    /// The member id.
+    pub member_id: String,
+    /// The `group.instance.id` of a static member.
+    pub instance_id: Option<String>,
+    /// The `client.id`.
+    pub client_id: String,
+    /// The address that the member connected from.
+    pub host: String,
+    /// The assigned partitions; empty unless the group uses the consumer protocol.
+    pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// The feature levels that one broker reports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BrokerFeatures {
+    /// The levels that the broker's release supports.
+    pub supported: BTreeMap<String, VersionRange>,
+    /// The levels in effect in the cluster.
+    pub finalized: BTreeMap<String, i16>,
+    /// The version of `finalized`: the broker with the highest has the newest view.
+    pub epoch: i64,
+}
+
+/// The end of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AdminCompletion {
+    /// The call.
+    pub id: CallId,
+    /// Its result.
+    pub result: Result<AdminResponse, RequestError>,
+    /// The number of attempts with an unknown outcome. If there were any, the call may have taken effect despite an error.
+    pub repeats: u32,
+}

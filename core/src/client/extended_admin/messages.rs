@@ -1,0 +1,248 @@
+//! The wire messages of each [`AdminRequest`].
+
+use super::{
+    AdminRequest, AdminResponse, BrokerFeatures, Call, GroupDescription, GroupListing,
+    MemberDescription, Step, Tag,
+};
+use crate::{
+    client::{
+        ApiError, RequestError, group_requests, negotiate,
+        network::{Network, Peer},
+        request::{Response, check, wire, wire_millis},
+    },
+    ids::NodeId,
+    protocol::{
+        ErrorCode, VersionRange, consumer,
+        messages::{
+            ApiVersionsRequestData, ApiVersionsResponseData, ConsumerGroupDescribeRequestData,
+            ConsumerGroupDescribeResponseData, DeleteGroupsRequestData, DescribeGroupsRequestData,
+            DescribeGroupsResponseData, ListGroupsRequestData, ListGroupsResponseData,
+            OffsetCommitRequestData, OffsetFetchRequestData, UpdateFeaturesRequestData,
+            update_features_request::FeatureUpdateKey,
+        },
+    },
+    time::Instant,
+};
+
+impl Call {
+    pub(super) fn send(
+        &self,
+        now: Instant,
+        network: &mut Network<Tag>,
+        broker: NodeId,
+    ) -> Result<(), RequestError> {
+        let (peer, tag) = (Peer::Broker(broker), (self.id, Step::Request(broker)));
+        match &self.request {
+            AdminRequest::ListGroups => {
+                network.request(now, peer, tag, |_| ListGroupsRequestData::default())
+            }
+            AdminRequest::DescribeGroup { group } if self.describes_classic => {
+                network.request(now, peer, tag, |_| {
+                    DescribeGroupsRequestData::default().with_groups(vec![wire(group)])
+                })
+            }
+            AdminRequest::DescribeGroup { group } => network.request(now, peer, tag, |_| {
+                ConsumerGroupDescribeRequestData::default().with_group_ids(vec![wire(group)])
+            }),
+            AdminRequest::FetchOffsets { group } => network.request(now, peer, tag, |version| {
+                group_requests::fetch_offsets(version, group, None)
+            }),
+            AdminRequest::CommitOffsets { group, offsets } => {
+                network.request(now, peer, tag, |_| {
+                    group_requests::commit_offsets(group, offsets)
+                })
+            }
+            AdminRequest::DeleteGroup { group } => network.request(now, peer, tag, |_| {
+                DeleteGroupsRequestData::default().with_groups_names(vec![wire(group)])
+            }),
+            AdminRequest::DescribeFeatures => {
+                network.request(now, peer, tag, |_| negotiate::request())
+            }
+            AdminRequest::UpdateFeatures {
+                levels,
+                validate_only,
+            } => {
+                let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
+                    feature: wire(name),
+                    max_version_level: *level,
+                    ..Default::default()
+                });
+                let request = UpdateFeaturesRequestData {
+                    timeout_ms: wire_millis(network.config.request_timeout_ms),
+                    feature_updates: updates.collect(),
+                    validate_only: *validate_only,
+                    ..Default::default()
+                };
+                network.request(now, peer, tag, |_| request)
+            }
+        }
+    }
+
+    /// Returns one broker's result, or `None` if that broker needs another request.
+    pub(super) fn read(
+        &mut self,
+        now: Instant,
+        network: &mut Network<Tag>,
+        broker: NodeId,
+        response: Option<&Response>,
+    ) -> Result<Option<AdminResponse>, ApiError> {
+        Ok(Some(match &self.request {
+            AdminRequest::ListGroups => {
+                groups(&network.read::<ListGroupsRequestData>(now, response)?)?
+            }
+            AdminRequest::DescribeGroup { .. } if self.describes_classic => classic_group(
+                broker,
+                &network.read::<DescribeGroupsRequestData>(now, response)?,
+            )?,
+            AdminRequest::DescribeGroup { .. } => {
+                match consumer_group(
+                    broker,
+                    &network.read::<ConsumerGroupDescribeRequestData>(now, response)?,
+                ) {
+                    Err(ApiError {
+                        code: ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion,
+                        ..
+                    }) => {
+                        self.describes_classic = true;
+                        return Ok(None);
+                    }
+                    result => result?,
+                }
+            }
+            AdminRequest::FetchOffsets { .. } => {
+                let mut offsets = group_requests::fetched_offsets(
+                    &network.read::<OffsetFetchRequestData>(now, response)?,
+                )?;
+                offsets.retain(|_, offset| *offset >= 0);
+                AdminResponse::Offsets(offsets)
+            }
+            AdminRequest::CommitOffsets { offsets, .. } => {
+                let response = network.read::<OffsetCommitRequestData>(now, response)?;
+                AdminResponse::Committed(group_requests::commit_results(offsets, &response)?)
+            }
+            AdminRequest::DeleteGroup { .. } => {
+                let response = network.read::<DeleteGroupsRequestData>(now, response)?;
+                check(
+                    response
+                        .results
+                        .first()
+                        .ok_or(ErrorCode::UnknownServerError)?
+                        .error_code,
+                    None,
+                )?;
+                AdminResponse::Done
+            }
+            AdminRequest::DescribeFeatures => features(
+                broker,
+                &network.read::<ApiVersionsRequestData>(now, response)?,
+            )?,
+            AdminRequest::UpdateFeatures { .. } => {
+                let response = network.read::<UpdateFeaturesRequestData>(now, response)?;
+                check(response.error_code, response.error_message.as_ref())?;
+                for result in &response.results {
+                    check(result.error_code, result.error_message.as_ref())?;
+                }
+                AdminResponse::Done
+            }
+        }))
+    }
+}
+
+fn groups(response: &ListGroupsResponseData) -> Result<AdminResponse, ApiError> {
+    check(response.error_code, None)?;
+    let groups = response.groups.iter().map(|group| {
+        let listing = GroupListing {
+            group_type: group.group_type.as_str().to_ascii_lowercase(),
+            protocol_type: group.protocol_type.to_string(),
+            state: group.group_state.to_string(),
+        };
+        (group.group_id.to_string(), listing)
+    });
+    Ok(AdminResponse::Groups(groups.collect()))
+}
+
+fn classic_group(
+    coordinator: NodeId,
+    response: &DescribeGroupsResponseData,
+) -> Result<AdminResponse, ApiError> {
+    let group = response
+        .groups
+        .first()
+        .ok_or(ErrorCode::UnknownServerError)?;
+    check(group.error_code, group.error_message.as_ref())?;
+    // How versions before 6 report an unknown group.
+    if group.group_state.as_str() == "Dead" {
+        return Err(ErrorCode::GroupIdNotFound.into());
+    }
+    let is_consumer = group.protocol_type.as_str() == consumer::PROTOCOL_TYPE;
+    let members = group.members.iter().map(|member| MemberDescription {
+        member_id: member.member_id.to_string(),
+        instance_id: member.group_instance_id.as_ref().map(ToString::to_string),
+        client_id: member.client_id.to_string(),
+        host: member.client_host.to_string(),
+        partitions: is_consumer
+            .then_some(&member.member_assignment)
+            .and_then(group_requests::assigned_partitions)
+            .unwrap_or_default(),
+    });
+    Ok(AdminResponse::Group(GroupDescription {
+        group_type: "classic".to_owned(),
+        state: group.group_state.to_string(),
+        assignor: group.protocol_data.to_string(),
+        coordinator,
+        members: members.collect(),
+    }))
+}
+
+fn consumer_group(
+    coordinator: NodeId,
+    response: &ConsumerGroupDescribeResponseData,
+) -> Result<AdminResponse, ApiError> {
+    let group = response
+        .groups
+        .first()
+        .ok_or(ErrorCode::UnknownServerError)?;
+    check(group.error_code, group.error_message.as_ref())?;
+    let members = group.members.iter().map(|member| {
+        let topics = member.assignment.topic_partitions.iter();
+        MemberDescription {
+            member_id: member.member_id.to_string(),
+            instance_id: member.instance_id.as_ref().map(ToString::to_string),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: topics
+                .flat_map(|topic| group_requests::partitions(&topic.topic_name, &topic.partitions))
+                .collect(),
+        }
+    });
+    Ok(AdminResponse::Group(GroupDescription {
+        group_type: "consumer".to_owned(),
+        state: group.group_state.to_string(),
+        assignor: group.assignor_name.to_string(),
+        coordinator,
+        members: members.collect(),
+    }))
+}
+
+fn features(broker: NodeId, response: &ApiVersionsResponseData) -> Result<AdminResponse, ApiError> {
+    check(response.error_code, None)?;
+    let supported = response.supported_features.iter().map(|feature| {
+        (
+            feature.name.to_string(),
+            VersionRange {
+                min: feature.min_version,
+                max: feature.max_version,
+            },
+        )
+    });
+    let finalized = response
+        .finalized_features
+        .iter()
+        .map(|feature| (feature.name.to_string(), feature.max_version_level));
+    let features = BrokerFeatures {
+        supported: supported.collect(),
+        finalized: finalized.collect(),
+        epoch: response.finalized_features_epoch,
+    };
+    Ok(AdminResponse::Features([(broker, features)].into()))
+}

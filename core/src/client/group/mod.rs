@@ -1,0 +1,184 @@
+//! The group consumer: a [`Consumer`] whose partitions are assigned by the classic group protocol, with eager rebalances.
+
+mod api;
+mod assignor;
+mod coordinator;
+mod member;
+mod responses;
+
+pub use self::api::{GroupConfig, GroupEvent};
+use self::member::Member;
+use super::{
+    ApiError, ClientConfig, ClientInput, ClientMachine, ClientOutput, ConsumeFault, Consumer,
+    ConsumerConfig, ConsumerEvent, OffsetReset, StartAt,
+};
+use crate::{
+    ids::{Offset, TopicPartition},
+    time::{Instant, Now},
+};
+
+/// A member of a consumer group.
+///
+/// It commits only what the application has passed to [`store_offset`](Self::store_offset): periodically, before a rebalance and
+/// when it is closed. An application that stores an offset after processing the record gets at-least-once delivery.
+#[derive(Debug)]
+pub struct GroupConsumer {
+    consumer: Consumer,
+    member: Member,
+    offset_reset: OffsetReset,
+    is_paused: bool,
+    /// A method call left work for the next input.
+    kicked: bool,
+    now: Instant,
+}
+
+impl GroupConsumer {
+    /// Makes a consumer that joins its group as soon as it is driven.
+    #[must_use]
+    pub fn new(client: ClientConfig, config: ConsumerConfig, group: GroupConfig) -> Self {
+        let offset_reset = config.offset_reset;
+        let mut consumer = Consumer::new(client.clone(), config);
+        for topic in &group.topics {
+            consumer.want_topic(topic);
+        }
+        let mut member = Member::new(client, group);
+        consumer.share_driver(&mut member.coordinator.network);
+        Self {
+            consumer,
+            member,
+            offset_reset,
+            is_paused: false,
+            kicked: true,
+            now: Instant::ORIGIN,
+        }
+    }
+
+    /// Marks the records before `next` as processed. Has no effect unless the member owns the partition.
+    pub fn store_offset(&mut self, partition: &TopicPartition, next: Offset) {
+        // Commits name topics, so the offset of a deleted topic would apply to its successor.
+        if !self.consumer.is_gone(&partition.topic) {
+            self.member.store_offset(partition, next);
+        }
+    }
+
+    /// Commits the stored offsets without waiting for the commit interval.
+    pub const fn commit(&mut self) {
+        self.member.commit_at = Instant::ORIGIN;
+        self.kicked = true;
+    }
+
+    /// Completes a [`GroupEvent::Revoked`]: commits the stored offsets and rejoins. The group's rebalance waits for this call.
+    pub fn release(&mut self) {
+        self.member.release();
+        self.kicked = true;
+    }
+
+    /// Stops or resumes [`GroupEvent::Consumer`] events. Heartbeats and commits continue, so a slow application keeps its partitions.
+    pub const fn set_paused(&mut self, paused: bool) {
+        self.is_paused = paused;
+    }
+
+    /// Commits the stored offsets and leaves the group. [`GroupEvent::Closed`] follows within `timeout_ms`.
+    pub fn close(&mut self, now: Now, timeout_ms: u64) {
+        self.now = self.now.max(now.instant);
+        self.consumer.clear_assignment();
+        self.member.close(self.now, timeout_ms);
+        self.kicked = true;
+    }
+
+    /// Returns whether the member is in contact with its coordinator.
+    #[must_use]
+    pub fn has_coordinator(&self) -> bool {
+        self.member.coordinator.is_available()
+    }
+
+    /// Returns the coordinator error after which the member is retrying.
+    #[must_use]
+    pub const fn last_error(&self) -> Option<&ApiError> {
+        self.member.coordinator.last_error()
+    }
+
+    fn start(&mut self, partition: TopicPartition, committed: Option<Offset>) {
+        let start = match (committed, self.offset_reset) {
+            (Some(offset), _) => StartAt::Offset(offset),
+            (None, OffsetReset::Earliest) => StartAt::Beginning,
+            (None, OffsetReset::Latest) => StartAt::End,
+            (None, OffsetReset::None) => {
+                return self
+                    .consumer
+                    .stop(&partition, None, ConsumeFault::OutOfRange);
+            }
+        };
+        self.consumer.assign(partition, start);
+    }
+
+    fn may_deliver(&self) -> bool {
+        !self.is_paused && self.member.may_deliver(self.now)
+    }
+}
+
+impl ClientMachine for GroupConsumer {
+    type Event = GroupEvent;
+
+    fn handle(&mut self, now: Now, input: ClientInput) {
+        self.now = self.now.max(now.instant);
+        self.kicked = false;
+        self.consumer.handle(now, input.clone());
+        if !self.may_deliver() {
+            self.consumer.discard_fetch_errors();
+        }
+        self.member
+            .uncommitted
+            .retain(|partition, _| !self.consumer.is_gone(&partition.topic));
+        self.member.handle(self.now, input);
+    }
+
+    fn poll_output(&mut self) -> Option<ClientOutput<GroupEvent>> {
+        if let Some(output) = self.member.coordinator.network.poll_output() {
+            return Some(output);
+        }
+        if let Some(event) = self.member.events.pop_front() {
+            match &event {
+                GroupEvent::Assigned { offsets, .. } => {
+                    for (partition, committed) in offsets {
+                        self.start(partition.clone(), *committed);
+                    }
+                }
+                GroupEvent::Revoked { .. } | GroupEvent::Closed => self.consumer.clear_assignment(),
+                _ => {}
+            }
+            return Some(ClientOutput::Event(event));
+        }
+        if !self.may_deliver() {
+            return self.consumer.poll_network();
+        }
+        Some(match self.consumer.poll_output()? {
+            ClientOutput::Connect { connection, to } => ClientOutput::Connect { connection, to },
+            ClientOutput::Send { connection, frame } => ClientOutput::Send { connection, frame },
+            ClientOutput::Close { connection } => ClientOutput::Close { connection },
+            ClientOutput::Event(event) => {
+                if let ConsumerEvent::Stopped {
+                    partition,
+                    fault: ConsumeFault::Deleted,
+                    ..
+                } = &event
+                {
+                    self.member.on_deleted(partition);
+                    self.kicked = true;
+                }
+                ClientOutput::Event(GroupEvent::Consumer(event))
+            }
+        })
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        if self.kicked {
+            return Some(self.now);
+        }
+        self.member
+            .deadline(self.now)
+            .into_iter()
+            .chain(self.consumer.deadline())
+            .min()
+    }
+}
