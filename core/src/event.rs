@@ -25,6 +25,22 @@ pub enum Event {
         /// Whether the batches past the recovery point were read and checked.
         recovered: bool,
     },
+    /// A producer snapshot was unreadable and is removed; the state is rebuilt from the log.
+    ProducerSnapshotCorrupt {
+        /// The partition.
+        partition: TopicPartition,
+        /// The snapshot.
+        file: FilePath,
+    },
+    /// A partition exceeded its producer limit and forgot the least recently active producers.
+    ProducersEvicted {
+        /// The partition.
+        partition: TopicPartition,
+        /// The number of producers removed.
+        evicted: usize,
+        /// The limit.
+        limit: usize,
+    },
     /// Recovery cut a tail that was never known to be synced.
     TailCut {
         /// The partition.

@@ -71,6 +71,16 @@ pub fn log(event: &Event) {
             %partition, %file, at, bytes, end,
             "truncated a torn write above the flushed offset"
         ),
+        Event::ProducerSnapshotCorrupt { partition, file } => {
+            tracing::warn!(%partition, %file, "unreadable producer snapshot; rebuilding the state from the log");
+        }
+        Event::ProducersEvicted {
+            partition,
+            evicted,
+            limit,
+        } => {
+            tracing::warn!(%partition, evicted, limit, "too many producer ids; evicted the least recently active");
+        }
         Event::IndexRebuilt { partition, file } => {
             tracing::warn!(%partition, %file, "rebuilt a missing or corrupt index");
         }

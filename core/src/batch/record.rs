@@ -1,7 +1,4 @@
 //! The records inside a batch: unpacking with a bound, and walking them without copying.
-//!
-//! Nothing here runs on the hot path of produce or fetch. It serves what cannot be answered from
-//! headers: look-ups by time, keys of compacted topics, recompression, the metadata log, clients.
 
 use std::borrow::Cow;
 
@@ -88,16 +85,21 @@ impl<'a> Records<'a> {
             _ if header.count() == 0 && body.is_empty() => Cow::Borrowed(body),
             _ => Cow::Owned(decompress(codec, body, bytes_max)?),
         };
-        Ok(Self {
+        Ok(Self::decompressed(header, data))
+    }
+
+    /// Wraps records that are already decompressed.
+    pub(super) fn decompressed(header: BatchHeader<'_>, data: Cow<'a, [u8]>) -> Self {
+        Self {
             data,
             base_offset: header.base_offset(),
             base_timestamp: header.base_timestamp(),
-            append_time: match attributes.timestamp_type() {
+            append_time: match header.attributes().timestamp_type() {
                 TimestampType::LogAppendTime => Some(header.max_timestamp()),
                 TimestampType::CreateTime => None,
             },
             count: header.count(),
-        })
+        }
     }
 
     /// Gives the size of the records without compression.
@@ -113,6 +115,7 @@ impl<'a> Records<'a> {
             base_timestamp: self.base_timestamp,
             append_time: self.append_time,
             left: self.count,
+            irregular: false,
         }
     }
 }
@@ -134,15 +137,22 @@ pub struct RecordIter<'a> {
     base_timestamp: i64,
     append_time: Option<i64>,
     left: i32,
+    irregular: bool,
 }
 
 impl<'a> RecordIter<'a> {
+    /// Returns whether a record so far had an encoding on which clients disagree.
+    pub(super) const fn saw_irregular(&self) -> bool {
+        self.irregular
+    }
+
     fn step(&mut self) -> Result<Record<'a>, RecordFault> {
-        let size = varint::read_i32(&mut self.rest).ok_or(if self.rest.is_empty() {
-            RecordFault::Truncated
-        } else {
-            RecordFault::Varint
-        })?;
+        let size =
+            take_int(&mut self.rest, &mut self.irregular).ok_or(if self.rest.is_empty() {
+                RecordFault::Truncated
+            } else {
+                RecordFault::Varint
+            })?;
         let size = usize::try_from(size).map_err(|_| RecordFault::Size)?;
         let (body, rest) = self
             .rest
@@ -156,14 +166,15 @@ impl<'a> RecordIter<'a> {
         Ok(record)
     }
 
-    fn parse(&self, mut body: &'a [u8]) -> Result<Record<'a>, RecordFault> {
+    fn parse(&mut self, mut body: &'a [u8]) -> Result<Record<'a>, RecordFault> {
         let (&attributes, rest) = body.split_first().ok_or(RecordFault::Size)?;
         body = rest;
         let timestamp_delta = varint::read_i64(&mut body).ok_or(RecordFault::Varint)?;
-        let offset_delta = varint::read_i32(&mut body).ok_or(RecordFault::Varint)?;
-        let key = take_field(&mut body)?;
-        let value = take_field(&mut body)?;
-        let headers = Headers::take(&mut body)?;
+        self.irregular |= rest.len() - body.len() == 10 && rest[9] > 1;
+        let offset_delta = take_int(&mut body, &mut self.irregular).ok_or(RecordFault::Varint)?;
+        let key = take_field(&mut body, &mut self.irregular)?;
+        let value = take_field(&mut body, &mut self.irregular)?;
+        let headers = Headers::take(&mut body, &mut self.irregular)?;
         if !body.is_empty() {
             return Err(RecordFault::Size);
         }
@@ -222,8 +233,8 @@ pub struct Headers<'a> {
 }
 
 impl<'a> Headers<'a> {
-    fn take(body: &mut &'a [u8]) -> Result<Self, RecordFault> {
-        let count = varint::read_i32(body).ok_or(RecordFault::Varint)?;
+    fn take(body: &mut &'a [u8], irregular: &mut bool) -> Result<Self, RecordFault> {
+        let count = take_int(body, irregular).ok_or(RecordFault::Varint)?;
         let count = usize::try_from(count).map_err(|_| RecordFault::Headers)?;
         // Each takes at least two bytes, so a count that cannot fit is refused before the loop.
         if count > body.len() / 2 {
@@ -231,8 +242,8 @@ impl<'a> Headers<'a> {
         }
         let bytes = *body;
         for _ in 0..count {
-            take_field(body)?.ok_or(RecordFault::Headers)?;
-            take_field(body)?;
+            take_field(body, irregular)?.ok_or(RecordFault::Headers)?;
+            take_field(body, irregular)?;
         }
         Ok(Self {
             bytes: &bytes[..bytes.len() - body.len()],
@@ -256,8 +267,8 @@ impl<'a> Iterator for Headers<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
-        let key = take_field(&mut self.bytes).ok().flatten()?;
-        let value = take_field(&mut self.bytes).ok()?;
+        let key = take_field(&mut self.bytes, &mut false).ok().flatten()?;
+        let value = take_field(&mut self.bytes, &mut false).ok()?;
         Some(RecordHeader { key, value })
     }
 }
@@ -271,9 +282,22 @@ pub struct RecordHeader<'a> {
     pub value: Option<&'a [u8]>,
 }
 
+/// Reads a length, count or offset delta. Sets `irregular` for values below -1 and for bits beyond
+/// the 32nd, which Kafka tolerates and other clients decode differently.
+#[inline]
+fn take_int(bytes: &mut &[u8], irregular: &mut bool) -> Option<i32> {
+    let before = *bytes;
+    let value = varint::read_i32(bytes)?;
+    *irregular |= value < -1 || (before.len() - bytes.len() == 5 && before[4] > 0x0f);
+    Some(value)
+}
+
 /// Takes a field behind its length; any negative length means null, as in Kafka.
-fn take_field<'a>(body: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RecordFault> {
-    let length = varint::read_i32(body).ok_or(RecordFault::Varint)?;
+fn take_field<'a>(
+    body: &mut &'a [u8],
+    irregular: &mut bool,
+) -> Result<Option<&'a [u8]>, RecordFault> {
+    let length = take_int(body, irregular).ok_or(RecordFault::Varint)?;
     let Ok(length) = usize::try_from(length) else {
         return Ok(None);
     };

@@ -5,8 +5,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::crc::shift;
 use super::header::{
-    ATTRIBUTES_AT, Attributes, BatchHeader, CRC_AT, HEADER_SIZE, LEADER_EPOCH_AT, MAX_TIMESTAMP_AT,
-    TimestampType,
+    ATTRIBUTES_AT, Attributes, BatchHeader, CRC_AT, HEADER_SIZE, LEADER_EPOCH_AT, LENGTH_AT,
+    LOG_OVERHEAD, MAX_TIMESTAMP_AT, TimestampType,
 };
 use crate::ids::{Epoch, Offset};
 
@@ -92,6 +92,16 @@ impl Batch {
         }
         let attributes = header.attributes().with_timestamp_type(kind);
         self.rewrite(attributes, max_timestamp);
+    }
+
+    /// Returns the batch with another encoding of the same records; `None` if that is too long.
+    pub(super) fn with_body(&self, body: Bytes) -> Option<Self> {
+        let mut head = self.head;
+        let length = i32::try_from(HEADER_SIZE - LOG_OVERHEAD + body.len()).ok()?;
+        head[LENGTH_AT..LENGTH_AT + 4].copy_from_slice(&length.to_be_bytes());
+        let crc = crc32c::crc32c_append(crc32c::crc32c(&head[ATTRIBUTES_AT..]), &body);
+        head[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_be_bytes());
+        Some(Self { head, body })
     }
 
     fn rewrite(&mut self, attributes: Attributes, max_timestamp: i64) {

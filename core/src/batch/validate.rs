@@ -1,14 +1,15 @@
-//! The checks of a produced batch: from its header alone, and record by record where a topic asks
-//! for it or the header gives reason to.
+//! Validation of a produced batch: header, compression framing and every record.
+
+use std::borrow::Cow;
 
 use bytes::Bytes;
 
 use super::builder::BuildError;
-use super::codec::Compression;
+use super::codec::{CodecError, Compression, Decompressor, Framing, compress};
 use super::error::{BatchError, REJECTED_RECORDS_MAX, RejectReason, RejectedRecord};
 use super::header::{
-    ATTRIBUTES_AT, Attributes, BatchHeader, CompressionType, HEADER_SIZE, HeaderFault, LENGTH_AT,
-    LOG_OVERHEAD, MAGIC_AT, MAGIC_V2, NO_TIMESTAMP, TimestampType,
+    ATTRIBUTES_AT, Attributes, BatchHeader, CompressionType, HeaderFault, LENGTH_AT, LOG_OVERHEAD,
+    MAGIC_AT, MAGIC_V2, NO_TIMESTAMP, TimestampType,
 };
 use super::recompress::{RecompressError, keeps_codec, rebuild};
 use super::record::{OpenError, Record, Records};
@@ -34,7 +35,7 @@ pub struct ProduceRules {
     pub compacted: bool,
     /// `compression.type` with its level; `None` stands for `producer`.
     pub compression: Option<Compression>,
-    /// Whether to look at every record even if nothing else asks for it. Kafka always does.
+    /// Whether wrong offset deltas in an uncompressed batch are rejected instead of renumbered.
     pub deep_check: bool,
     /// Largest unpacked size of a batch that must be unpacked.
     pub unpacked_bytes_max: usize,
@@ -72,44 +73,121 @@ pub fn validate_produce(
     now_ms: i64,
     unpacked: &mut usize,
 ) -> Result<Batch, BatchError> {
-    let records = records.ok_or(BatchError::NoBatch)?;
-    let bytes = only_batch(records, rules)?;
-    let header = check_envelope(&bytes, rules)?;
-    check_header(header)?;
-    let body = &bytes[HEADER_SIZE..];
-    let mut opened = None;
-    let mut walked = None;
-    if needs_walk(header, rules, now_ms) {
-        let records = opened.insert(open(header, body, rules, unpacked)?);
-        walked = Some(walk(header, records, rules, now_ms)?);
-    }
-    let mut batch = Batch::split(&bytes).ok_or(BatchError::NoBatch)?;
-    let append_time = match rules.timestamp_type {
-        TimestampType::LogAppendTime => Some(now_ms),
-        TimestampType::CreateTime => None,
-    };
-    match rules.compression {
-        Some(to) if !keeps_codec(header, to) => {
-            let records = match opened {
-                Some(records) => records,
-                None => open(header, body, rules, unpacked)?,
-            };
-            batch = rebuild(&batch, &records, to, append_time)?;
-            check_size(batch.size(), rules.max_message_bytes)?;
+    Validator::default().validate(records, rules, now_ms, unpacked)
+}
+
+/// Validates produced batches. Once its buffers are warm, a batch that is stored as sent allocates nothing.
+#[derive(Debug, Default)]
+pub struct Validator {
+    decompressor: Decompressor,
+    work: usize,
+}
+
+impl Validator {
+    /// The approximate cost of compressing a byte, relative to decompressing it.
+    const COMPRESSION_COST: usize = 8;
+
+    /// Does the same as [`validate_produce`], reusing this validator's buffers.
+    pub fn validate(
+        &mut self,
+        records: Option<&Bytes>,
+        rules: &ProduceRules,
+        now_ms: i64,
+        decompressed: &mut usize,
+    ) -> Result<Batch, BatchError> {
+        let bytes = only_batch(records.ok_or(BatchError::NoBatch)?, rules)?;
+        let codec = check_header(check_envelope(&bytes, rules)?)?;
+        let batch = Batch::split(&bytes).ok_or(BatchError::NoBatch)?;
+        let result = self
+            .decompress(&batch, codec, rules, decompressed)
+            .and_then(|framing| self.check_records(batch, codec, framing, rules, now_ms));
+        self.decompressor.shrink();
+        let batch = result?;
+        check_size(batch.size(), rules.max_message_bytes)?;
+        if batch.size() > rules.segment_bytes {
+            return Err(BatchError::LargerThanSegment {
+                size: batch.size(),
+                max: rules.segment_bytes,
+            });
         }
-        _ => match (append_time, walked) {
-            (Some(now_ms), _) => batch.restamp(TimestampType::LogAppendTime, now_ms),
-            (None, Some(max)) => batch.restamp(TimestampType::CreateTime, max),
-            (None, None) => {}
-        },
+        Ok(batch)
     }
-    if batch.size() > rules.segment_bytes {
-        return Err(BatchError::LargerThanSegment {
-            size: batch.size(),
-            max: rules.segment_bytes,
-        });
+
+    /// Returns the codec work since the last call, in bytes decompressed; a rewritten byte counts as eight.
+    pub fn take_work(&mut self) -> u64 {
+        u64::try_from(std::mem::take(&mut self.work)).unwrap_or(u64::MAX)
     }
-    Ok(batch)
+
+    /// Decompresses within the remaining budget of the request, and charges it.
+    fn decompress(
+        &mut self,
+        batch: &Batch,
+        codec: CompressionType,
+        rules: &ProduceRules,
+        decompressed: &mut usize,
+    ) -> Result<Framing, BatchError> {
+        if codec == CompressionType::None {
+            return Ok(Framing::Standard);
+        }
+        let budget = rules.unpacked_bytes_max.saturating_mul(2);
+        let limit = rules
+            .unpacked_bytes_max
+            .min(budget.saturating_sub(*decompressed));
+        if limit == 0 {
+            return Err(CodecError::OutputLimit { limit: budget }.into());
+        }
+        let result = self.decompressor.run(codec, batch.body(), limit);
+        let size = match result {
+            Err(CodecError::OutputLimit { .. }) => limit,
+            _ => self.decompressor.output().len(),
+        };
+        *decompressed = decompressed.saturating_add(size);
+        self.work = self.work.saturating_add(size);
+        match result? {
+            Framing::Unsupported => Err(CodecError::Corrupt { codec }.into()),
+            framing => Ok(framing),
+        }
+    }
+
+    /// Checks every record and returns the batch in the form in which it is stored.
+    fn check_records(
+        &mut self,
+        mut batch: Batch,
+        codec: CompressionType,
+        framing: Framing,
+        rules: &ProduceRules,
+        now_ms: i64,
+    ) -> Result<Batch, BatchError> {
+        let data: &[u8] = match codec {
+            CompressionType::None => batch.body(),
+            _ => self.decompressor.output(),
+        };
+        let records = Records::decompressed(batch.header(), Cow::Borrowed(data));
+        let walked = walk(batch.header(), &records, rules, now_ms)?;
+        let append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
+        let target = rules.compression.unwrap_or_else(|| Compression::of(codec));
+        let rewrite_cost = data.len().saturating_mul(Self::COMPRESSION_COST);
+        if target.codec() != codec || walked.is_irregular {
+            self.work = self.work.saturating_add(rewrite_cost);
+            return Ok(rebuild(&batch, &records, target, append_time)?);
+        }
+        let body = match framing {
+            Framing::Standard => None,
+            Framing::Padded { len } => Some(batch.body().slice(..len)),
+            Framing::Irregular | Framing::Unsupported => {
+                self.work = self.work.saturating_add(rewrite_cost);
+                Some(compress(target, data)?.into())
+            }
+        };
+        if let Some(body) = body {
+            batch = batch.with_body(body).ok_or(BatchError::FormatLimit)?;
+        }
+        batch.restamp(
+            rules.timestamp_type,
+            append_time.unwrap_or(walked.max_timestamp),
+        );
+        Ok(batch)
+    }
 }
 
 /// Walks all records of a checked batch: bounds, offsets that count up, keys where the topic needs
@@ -119,24 +197,8 @@ pub fn deep_check(batch: &Batch, rules: &ProduceRules, now_ms: i64) -> Result<i6
         deep_check: true,
         ..*rules
     };
-    let records = open(batch.header(), batch.body(), &rules, &mut 0)?;
-    walk(batch.header(), &records, &rules, now_ms)
-}
-
-/// Opens the records of a batch within what is left for its request, and counts them.
-fn open<'a>(
-    header: BatchHeader<'_>,
-    body: &'a [u8],
-    rules: &ProduceRules,
-    unpacked: &mut usize,
-) -> Result<Records<'a>, BatchError> {
-    let all = rules.unpacked_bytes_max.saturating_mul(2);
-    let max = rules.unpacked_bytes_max.min(all.saturating_sub(*unpacked));
-    let records = Records::from_parts(header, body, max);
-    // What fails may have been unpacked up to the bound.
-    let size = records.as_ref().map_or(max, Records::unpacked_size);
-    *unpacked = unpacked.saturating_add(size);
-    Ok(records?)
+    let records = Records::from_parts(batch.header(), batch.body(), rules.unpacked_bytes_max)?;
+    Ok(walk(batch.header(), &records, &rules, now_ms)?.max_timestamp)
 }
 
 /// Finds the single batch, with Kafka's view of where batches end.
@@ -213,13 +275,13 @@ fn check_size(size: usize, max: usize) -> Result<(), BatchError> {
 }
 
 /// What the fields of a client's header must be, whatever the topic.
-fn check_header(header: BatchHeader<'_>) -> Result<(), BatchError> {
+fn check_header(header: BatchHeader<'_>) -> Result<CompressionType, BatchError> {
     let attributes = header.attributes();
-    if attributes.codec().is_none() {
+    let Some(codec) = attributes.codec() else {
         return Err(BatchError::UnknownCodec {
             id: attributes.codec_id(),
         });
-    }
+    };
     let (delta, count) = (header.last_offset_delta(), header.count());
     if delta < 0 {
         return Err(BatchError::OffsetRange { delta });
@@ -238,25 +300,7 @@ fn check_header(header: BatchHeader<'_>) -> Result<(), BatchError> {
             sequence: header.base_sequence(),
         });
     }
-    Ok(())
-}
-
-/// Decides whether the header can be trusted to speak for its records.
-fn needs_walk(header: BatchHeader<'_>, rules: &ProduceRules, now_ms: i64) -> bool {
-    if rules.compacted || rules.deep_check {
-        return true;
-    }
-    if header.attributes().timestamp_type() == TimestampType::LogAppendTime {
-        return true;
-    }
-    let (base, max) = (header.base_timestamp(), header.max_timestamp());
-    // The header knows the largest timestamp but not the smallest, so a lower bound needs a look
-    // at each. A max below the base was never computed: some clients leave it at -1.
-    rules.timestamp_type == TimestampType::CreateTime
-        && (rules.timestamp_before_max_ms != i64::MAX
-            || max < base
-            || is_out_of_range(base, rules, now_ms)
-            || is_out_of_range(max, rules, now_ms))
+    Ok(codec)
 }
 
 /// Kafka's arithmetic, wrapping included, so that absurd timestamps get the same answer.
@@ -267,21 +311,34 @@ fn is_out_of_range(timestamp: i64, rules: &ProduceRules, now_ms: i64) -> bool {
             || age.wrapping_neg() > rules.timestamp_after_max_ms)
 }
 
+/// The result of a pass over valid records.
+struct Walked {
+    max_timestamp: i64,
+    /// Kafka would store the records, but clients would misread them: they must be re-encoded.
+    is_irregular: bool,
+}
+
 fn walk(
     header: BatchHeader<'_>,
     records: &Records<'_>,
     rules: &ProduceRules,
     now_ms: i64,
-) -> Result<i64, BatchError> {
+) -> Result<Walked, BatchError> {
     let stamped_by_client = header.attributes().timestamp_type() == TimestampType::LogAppendTime;
-    let is_renumbered = rules.compression.is_some_and(|to| !keeps_codec(header, to));
+    // Kafka accepts wrong offset deltas unless a compressed batch keeps its codec.
+    let is_plain = header.attributes().codec() == Some(CompressionType::None);
+    let may_renumber = (is_plain && !rules.deep_check)
+        || rules.compression.is_some_and(|to| !keeps_codec(header, to));
+    let mut is_misnumbered = false;
+    let mut records = records.iter();
     let mut max_timestamp = NO_TIMESTAMP;
     let mut errors = Vec::new();
-    for (index, record) in (0..).zip(records) {
+    for (index, record) in (0..).zip(&mut records) {
         let record = record.map_err(|fault| BatchError::Malformed { index, fault })?;
         max_timestamp = max_timestamp.max(record.timestamp);
         let delta = record.offset.wrapping_sub(header.base_offset());
-        let reason = if rules.deep_check && !is_renumbered && delta != i64::from(index) {
+        is_misnumbered |= delta != i64::from(index);
+        let reason = if !may_renumber && delta != i64::from(index) {
             Some(RejectReason::OffsetDelta { delta })
         } else {
             reject_reason(&record, rules, now_ms, stamped_by_client)
@@ -297,7 +354,10 @@ fn walk(
         }
     }
     if errors.is_empty() {
-        Ok(max_timestamp)
+        Ok(Walked {
+            max_timestamp,
+            is_irregular: is_misnumbered || records.saw_irregular(),
+        })
     } else {
         Err(BatchError::Rejected { errors })
     }

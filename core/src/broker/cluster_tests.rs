@@ -91,7 +91,7 @@ impl Net {
         net
     }
 
-    fn start(&mut self, at: usize) {
+    pub(super) fn start(&mut self, at: usize) {
         let listener = |name: &str, advertised_port, kind| Listener {
             name: name.into(),
             advertised_host: format!("node-{at}"),
@@ -399,7 +399,7 @@ impl Net {
         self.ask(at, 12, &request)
     }
 
-    fn leader(&mut self, at: usize, topic: &str) -> Option<usize> {
+    pub(super) fn leader(&mut self, at: usize, topic: &str) -> Option<usize> {
         let answer = self.describe(at, topic);
         let partition = answer.topics[0].partitions.first()?;
         usize::try_from(partition.leader_id - 1).ok()

@@ -98,7 +98,11 @@ impl Broker {
                         frontend.on_reply(services, to, reply);
                     });
                 }
-                ClusterEvent::ProducerIds(_) => {}
+                ClusterEvent::ProducerIds(block) => {
+                    self.with_frontend(|frontend, services| {
+                        frontend.on_producer_ids(services, block);
+                    });
+                }
                 ClusterEvent::Closed => self.on_metadata_closed(),
                 ClusterEvent::Told(event) => self.tell(event),
                 ClusterEvent::Fatal(message) => {

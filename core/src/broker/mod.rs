@@ -288,6 +288,8 @@ mod listener_tests;
 #[cfg(test)]
 mod opening_tests;
 #[cfg(test)]
+mod producer_tests;
+#[cfg(test)]
 mod quorum_tests;
 #[cfg(test)]
 mod recreated_tests;

@@ -35,14 +35,14 @@ fn text(text: &str) -> KafkaString {
 }
 
 /// A broker that leads `orders`, and what its follower is known by.
-struct Pair {
-    host: Host,
+pub(super) struct Pair {
+    pub(super) host: Host,
     topic_id: KafkaUuid,
     epoch: i64,
 }
 
 impl Pair {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         let mut host = Host::start(Disk::default(), 1, &[]);
         let peer = std::net::SocketAddr::from(([127, 0, 0, 1], 5002));
         host.handle(Input::Connected {
@@ -77,7 +77,7 @@ impl Pair {
     }
 
     /// Fetches as the follower does.
-    fn fetch(&mut self, partition: FetchPartition) -> PartitionData {
+    pub(super) fn fetch(&mut self, partition: FetchPartition) -> PartitionData {
         self.fetch_in(self.epoch, partition)
     }
 
@@ -107,7 +107,7 @@ impl Pair {
         answer.responses[0].partitions[0].clone()
     }
 
-    fn begin<R: ClientRequest>(
+    pub(super) fn begin<R: ClientRequest>(
         &mut self,
         connection: ConnectionId,
         version: i16,
@@ -122,7 +122,11 @@ impl Pair {
     }
 
     /// Takes the answer to a request, if it was sent.
-    fn take<R: ClientRequest>(&mut self, version: i16, correlation_id: i32) -> Option<R::Response> {
+    pub(super) fn take<R: ClientRequest>(
+        &mut self,
+        version: i16,
+        correlation_id: i32,
+    ) -> Option<R::Response> {
         let is_it = |frame: &Bytes| frame[4..8] == correlation_id.to_be_bytes();
         let at = self.host.sent.iter().position(is_it)?;
         let frame = self.host.sent.remove(at)?;
@@ -173,7 +177,7 @@ fn register(host: &mut Host) -> i64 {
     registered.broker_epoch
 }
 
-fn at(offset: i64) -> FetchPartition {
+pub(super) fn at(offset: i64) -> FetchPartition {
     FetchPartition {
         fetch_offset: offset,
         current_leader_epoch: 0,

@@ -39,7 +39,7 @@ use self::{
     watch::Watch,
 };
 use crate::{
-    config::{BrokerSettings, StaticConfig},
+    config::{BrokerSettings, Layers, StaticConfig},
     controller::{
         AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest, Ticket,
         decide::{DecisionContext, describe_configs},
@@ -342,6 +342,11 @@ impl Cluster {
     /// Returns this node's replica of the metadata log.
     pub(crate) const fn raft(&self) -> &Raft {
         &self.raft
+    }
+
+    /// Returns this broker's configuration in force.
+    pub(crate) fn layers(&self) -> Layers<'_> {
+        self.image().layers(&self.fixed, self.node_id)
     }
 
     /// Returns a topic's settings, from its own overrides and every layer below.

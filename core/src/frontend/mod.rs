@@ -28,12 +28,14 @@ mod alter_configs;
 mod connection;
 mod delete_records;
 mod describe;
+mod describe_producers;
 mod fetch;
 mod leader_epoch;
 mod list_offsets;
 mod metadata;
 mod opening;
 mod produce;
+mod producer_ids;
 mod quorum;
 mod reply;
 mod services;
@@ -62,6 +64,7 @@ pub(crate) struct Frontend {
     anonymous: Arc<Principal>,
     opening: OpeningRequests,
     produces: produce::PendingProduces,
+    producer_ids: producer_ids::ProducerIds,
     fetches: fetch::ParkedFetches,
     session_ids: SessionIds,
     lookups: list_offsets::PendingLookups,
@@ -86,6 +89,7 @@ impl Frontend {
             runnable_quorum: VecDeque::new(),
             opening: OpeningRequests::default(),
             produces: produce::PendingProduces::default(),
+            producer_ids: producer_ids::ProducerIds::default(),
             fetches: fetch::ParkedFetches::new(session_slots),
             session_ids,
             lookups: list_offsets::PendingLookups::default(),
@@ -197,6 +201,12 @@ impl Frontend {
         match body {
             RequestBody::Produce(request) => produce::execute(self, services, call, request),
             RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
+            RequestBody::InitProducerId(request) => {
+                producer_ids::execute(self, services, call, &request);
+            }
+            RequestBody::DescribeProducers(request) => {
+                describe_producers::execute(self, services, call, request);
+            }
             RequestBody::ListOffsets(request) => {
                 list_offsets::execute(self, services, call, request);
             }

@@ -127,6 +127,14 @@ fn named_slots(
                 }
             }
         }
+        RequestBody::DescribeProducers(request) => {
+            for topic in &request.topics {
+                let name = TopicRef::Name(topic.name.as_str());
+                for partition in &topic.partition_indexes {
+                    visit(services, &name, *partition);
+                }
+            }
+        }
         RequestBody::DeleteRecords(request) => {
             for topic in &request.topics {
                 let name = TopicRef::Name(topic.name.as_str());

@@ -1,8 +1,10 @@
 //! Appending: offsets, rolls, the write, and taking back what could not be written.
 
 use crate::{
+    batch::BatchHeader,
     event::{Event, OfflineReason},
     ids::{Epoch, Offset},
+    planted::Planted,
     storage::{FaultKind, FileOp, FilePath, Head, OpResult, StorageFault, WriteData},
     time::Timestamp,
 };
@@ -67,7 +69,7 @@ impl Log {
         // Base offset and leader epoch stand outside the checksum.
         batch.head[..8].copy_from_slice(&self.end.to_be_bytes());
         batch.head[12..16].copy_from_slice(&epoch.0.to_be_bytes());
-        self.append_assigned(cx, batch)
+        self.append_assigned(cx, batch, true)
     }
 
     /// Appends a batch that already has its offsets and epoch, as a follower does.
@@ -85,7 +87,7 @@ impl Log {
                 found: facts.base,
             });
         }
-        self.append_assigned(cx, batch)
+        self.append_assigned(cx, batch, !cx.planted.has(Planted::B53))
     }
 
     /// Returns whether an append is taken now: for a while after a truncation names of removed files are not free yet.
@@ -96,7 +98,7 @@ impl Log {
 
     const fn ready_to_append(&self) -> Result<(), AppendError> {
         match self.state {
-            State::Open if self.removals == 0 => Ok(()),
+            State::Open if self.removals == 0 && !self.producers.is_loading() => Ok(()),
             State::Open | State::Closed | State::Opening(_) => Err(AppendError::NotOpen),
             State::Offline | State::Deleting | State::Deleted => Err(AppendError::Offline),
         }
@@ -106,6 +108,7 @@ impl Log {
         &mut self,
         cx: &mut LogContext<'_>,
         batch: AppendBatch,
+        tracks_producer: bool,
     ) -> Result<Appended, AppendError> {
         let facts = BatchFacts::read(&batch.head).ok_or(AppendError::Malformed)?;
         let size = usize::try_from(facts.size).map_err(|_| AppendError::Malformed)?;
@@ -123,6 +126,10 @@ impl Log {
             leaves_reserve: self.config.leaves_reserve,
         };
         self.submit_batch(cx, at, &facts, data);
+        if tracks_producer && let Ok(header) = BatchHeader::read(&batch.head) {
+            let (producers, _, mut io) = self.side_files(cx);
+            producers.on_append(&mut io, header);
+        }
         Ok(Appended {
             base_offset: facts.base,
             last_offset: facts.last,
@@ -160,6 +167,7 @@ impl Log {
             },
         );
         segment.size = position.saturating_add(facts.size);
+        segment.last_write = Some(cx.now.wall);
         let first_timestamp = segment.first_timestamp;
         if position == 0 {
             segment.first_timestamp = Some(facts.max_timestamp);
@@ -266,6 +274,7 @@ impl Log {
         let at = self.segments.len() - 1;
         self.create_files(cx, at);
         if at > 0 {
+            self.producers.take_snapshot(base);
             cx.events.push(LogEvent::Notice(Event::SegmentRolled {
                 partition: self.partition.clone(),
                 base,
@@ -336,6 +345,7 @@ impl Log {
         }
         if moved {
             self.is_full = false;
+            self.poll_producers(cx);
             cx.events.push(LogEvent::Written {
                 end: self.written_end,
             });
@@ -372,6 +382,8 @@ impl Log {
             self.write_epochs(cx);
         }
         let path = self.restore_segment(cx, &failed);
+        self.producers.roll_back(failed.base);
+        self.poll_producers(cx);
         cx.events.push(LogEvent::AppendFailed {
             from: failed.base,
             fault,

@@ -38,6 +38,8 @@ pub(super) struct Deletion {
 enum Stage {
     /// The segment that takes their place is synced.
     Successor,
+    /// A producer snapshot that covers their batches is being written.
+    Snapshot,
     Rename,
     Sync,
     Delay,
@@ -88,8 +90,30 @@ impl Log {
             is_urgent: false,
             folder: None,
         };
+        self.producers.on_segments_deleted(&self.segments, self.end);
+        self.poll_producers(cx);
         let id = self.new_job();
         self.advance_deletion(cx, id, deletion);
+    }
+
+    /// Continues the deletions that waited for a producer snapshot.
+    pub(super) fn resume_deletions(&mut self, cx: &mut LogContext<'_>) {
+        let waiting: Vec<u64> = self
+            .deletions
+            .iter()
+            .filter(|(_, deletion)| deletion.stage == Stage::Snapshot)
+            .map(|(id, _)| *id)
+            .collect();
+        for id in waiting {
+            if let Some(deletion) = self.deletions.remove(&id) {
+                self.advance_deletion(cx, id, deletion);
+            }
+        }
+    }
+
+    fn awaits_snapshot(&self) -> bool {
+        let first = self.segments.first();
+        first.is_some_and(|segment| self.producers.needs_records_below(segment.base))
     }
 
     fn advance_deletion(&mut self, cx: &mut LogContext<'_>, id: u64, mut deletion: Deletion) {
@@ -99,7 +123,9 @@ impl Log {
                     self.sync_folder(cx, id, &mut deletion);
                     break;
                 }
-                Stage::Successor => {
+                Stage::Successor => deletion.stage = Stage::Snapshot,
+                Stage::Snapshot if self.awaits_snapshot() => break,
+                Stage::Snapshot => {
                     deletion.stage = Stage::Rename;
                     self.rename_segments(cx, id, &mut deletion);
                 }
@@ -200,7 +226,7 @@ impl Log {
             (Err(fault), Stage::Successor | Stage::Sync) => {
                 return self.sync_failed(cx, dir, fault);
             }
-            (Err(fault), Stage::Rename | Stage::Delay | Stage::Remove) => {
+            (Err(fault), Stage::Snapshot | Stage::Rename | Stage::Delay | Stage::Remove) => {
                 return self.go_offline(cx, dir, None, OfflineReason::Fault(fault));
             }
         }
@@ -290,6 +316,7 @@ impl Log {
         }
         let state = std::mem::replace(&mut self.state, State::Deleting);
         self.pending.clear();
+        self.abandon_side_files(cx);
         self.in_flight.clear();
         self.retention = None;
         self.fail_jobs(cx, ReadError::Offline);

@@ -328,7 +328,7 @@ impl Log {
             // What was known of it before still holds, and the next start needs it to tell damage from a torn tail.
             return self.hint.recovery_point;
         }
-        let mut point = self.flushed_end;
+        let mut point = self.flushed_end.min(self.producers.recovery_point_max());
         if let Some(start) = self.epoch_file.first_unrecorded(&self.epochs) {
             point = point.min(start.max(self.start));
         }
@@ -376,6 +376,9 @@ impl Log {
             self.write_times(cx, at);
         }
         self.retry_epochs(cx);
+        self.producers.checkpoint(self.end, self.closing);
+        self.poll_producers(cx);
+        self.save_write_times(cx);
     }
 
     /// Prepares a clean stop: all index entries, the largest timestamp of the active segment among them, are written.
@@ -398,6 +401,8 @@ impl Log {
         let is_idle = self.in_flight.is_empty()
             && !self.needs_flush()
             && self.epoch_file.is_idle()
+            && self.producers.is_idle()
+            && self.write_times.is_idle()
             && self
                 .segments
                 .iter()

@@ -26,7 +26,7 @@ use super::{
 /// How much is read at once while looking for a batch.
 const CHUNK_BYTES: u32 = 256 << 10;
 /// The most that the records of one batch may unpack to.
-const RECORDS_BYTES_MAX: usize = 256 << 20;
+pub(crate) const RECORDS_BYTES_MAX: usize = 256 << 20;
 
 /// A look-up in progress.
 #[derive(Debug)]

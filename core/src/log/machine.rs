@@ -23,10 +23,12 @@ use super::{
     flush::FlushState,
     job::Job,
     kept::Kept,
+    producers::{ProducerTable, Producers},
     recovery::{Recovery, Slot},
     retention::RetentionRun,
     segment::{FileKind, Segment},
     tail::Tail,
+    write_times::WriteTimes,
 };
 
 /// Where a log stands; see the module documentation for the table.
@@ -111,6 +113,8 @@ pub struct Log {
     pub(super) known: Vec<(Offset, Offset, u32)>,
     pub(super) epochs: EpochCache,
     pub(super) epoch_file: EpochFile,
+    pub(super) producers: Producers,
+    pub(super) write_times: WriteTimes,
     pub(super) pending: BTreeMap<u64, Pending>,
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) next_job: u64,
@@ -158,6 +162,8 @@ impl Log {
             known: Vec::new(),
             epochs: EpochCache::default(),
             epoch_file: EpochFile::default(),
+            producers: Producers::default(),
+            write_times: WriteTimes::default(),
             pending: BTreeMap::new(),
             jobs: BTreeMap::new(),
             next_job: 0,
@@ -178,6 +184,9 @@ impl Log {
         if let Some(at) = self.find_write(seq) {
             self.on_written(cx, at, completion.result);
             return;
+        }
+        if self.producers.awaits(completion.id) || self.write_times.awaits(completion.id) {
+            return self.on_side_file(cx, completion);
         }
         // An unknown operation was given up: undone by a truncation, or of a log that is offline.
         let Some(pending) = self.pending.remove(&seq) else {
@@ -320,6 +329,16 @@ impl Log {
         self.epochs.end_of(epoch, self.end)
     }
 
+    /// Returns the idempotent producers as of the log end.
+    pub(crate) const fn producers(&self) -> &ProducerTable {
+        self.producers.table()
+    }
+
+    /// Forgets the producers whose last append was at or before `cutoff_ms`.
+    pub(crate) fn expire_producers(&mut self, cutoff_ms: i64) {
+        self.producers.expire(cutoff_ms);
+    }
+
     /// Submits an operation and notes what it is for.
     pub(super) fn submit(&mut self, storage: &mut StorageQueue, op: FileOp, pending: Pending) {
         let id = storage.submit(self.owner, op);
@@ -365,6 +384,7 @@ impl Log {
         }
         self.state = State::Offline;
         self.pending.clear();
+        self.abandon_side_files(cx);
         if !self.in_flight.is_empty() {
             self.in_flight.clear();
             let fault = match reason {

@@ -22,6 +22,7 @@
 
 mod append;
 pub mod checkpoint;
+mod checksummed;
 mod config;
 mod delete;
 mod epoch_cache;
@@ -41,15 +42,18 @@ mod offset_index;
 mod open_files;
 pub mod partition_metadata;
 mod probe;
+mod producers;
 mod read;
 mod rebuild;
 mod recovery;
 mod retention;
 mod scan;
 mod segment;
+mod side_files;
 mod slice;
 mod tail;
 mod time_index;
+mod write_times;
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -61,6 +65,10 @@ pub use event::{
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
 };
 pub use flush::{FlushMark, FlushSet};
+pub(crate) use lookup::RECORDS_BYTES_MAX;
 pub use machine::Log;
 pub use probe::{LogProbe, LogState};
+#[cfg(test)]
+pub(crate) use producers::tests::sequenced_batch;
+pub(crate) use producers::{SequenceError, Sequenced};
 pub use scan::HEADER_BYTES;

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use crate::{
+    batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
     ids::Offset,
     storage::StorageFault,
@@ -17,6 +18,7 @@ use super::{
     event::{LogContext, LogEvent},
     job::Job,
     machine::{Log, State},
+    write_times::LastRecord,
 };
 
 /// A retention run that waits for a segment's largest timestamp.
@@ -72,6 +74,7 @@ impl Log {
         }
         self.retire_by_size(cx, run);
         self.retire_by_time(cx, run);
+        self.save_write_times(cx);
     }
 
     pub(super) fn on_retention(
@@ -130,11 +133,10 @@ impl Log {
                 self.read_max(cx, count, run);
                 break;
             };
-            // Records without a timestamp are as old as their file, as far as this incarnation knows.
             let newest = if max.timestamp >= 0 {
                 max.timestamp
             } else {
-                segment.created.as_millis()
+                self.last_write_ms(count)
             };
             if newest > now {
                 cx.events.push(LogEvent::Notice(Event::FutureTimestamp {
@@ -149,6 +151,38 @@ impl Log {
             count += 1;
         }
         self.retire(cx, count, StartReason::RetentionTime);
+    }
+
+    fn last_record(&self, at: usize) -> LastRecord {
+        let offset = self.segment_end(at) - 1;
+        (
+            offset,
+            self.epochs.epoch_for(offset).unwrap_or(NO_LEADER_EPOCH),
+        )
+    }
+
+    /// Returns the time of a segment's last write, or a later time if that is unknown.
+    fn last_write_ms(&self, at: usize) -> i64 {
+        let segment = &self.segments[at];
+        segment
+            .last_write
+            .map(Timestamp::as_millis)
+            .or_else(|| self.write_times.get(self.last_record(at)))
+            .unwrap_or_else(|| segment.created.as_millis())
+    }
+
+    /// Persists the last write time of each segment without record timestamps.
+    pub(super) fn save_write_times(&mut self, cx: &mut LogContext<'_>) {
+        let lacks_timestamps = |at: &usize| match self.segments[*at].max_timestamp() {
+            Some(max) => max.timestamp < 0 && self.segments[*at].size > 0,
+            None => self.write_times.get(self.last_record(*at)).is_some(),
+        };
+        let times = (0..self.segments.len())
+            .filter(lacks_timestamps)
+            .map(|at| (self.last_record(at), self.last_write_ms(at)))
+            .collect();
+        let (_, write_times, mut io) = self.side_files(cx);
+        write_times.save(&mut io, times);
     }
 
     fn read_max(&mut self, cx: &mut LogContext<'_>, at: usize, run: RetentionRun) {

@@ -98,6 +98,8 @@ pub(super) struct Segment {
     pub(super) in_hand: InHand,
     /// Wall time of creation, or of opening.
     pub(super) created: Timestamp,
+    /// Wall time of the last append since the log was opened.
+    pub(super) last_write: Option<Timestamp>,
     /// Largest timestamp of the first batch: what `segment.ms` counts from.
     pub(super) first_timestamp: Option<i64>,
     /// The largest timestamp, once known.
@@ -117,6 +119,7 @@ impl Segment {
             written: 0,
             in_hand: InHand::of_new(),
             created,
+            last_write: None,
             first_timestamp: None,
             max: None,
             indexes: Indexes::Memory(Box::new(MemoryIndex::new(base))),

@@ -60,11 +60,14 @@ pub struct ParkedAcks {
 impl ParkedAcks {
     /// Parks an append; nothing happens for acks=0.
     pub fn park(&mut self, acks: Acks, accepted: Accepted, token: AckToken) {
-        match acks {
-            Acks::None => {}
-            Acks::Leader => self.leader.push_back((accepted, token)),
-            Acks::All => self.all.push_back((accepted, token)),
-        }
+        let queue = match acks {
+            Acks::None => return,
+            Acks::Leader => &mut self.leader,
+            Acks::All => &mut self.all,
+        };
+        // A duplicate waits for its original's offset, which may precede other waiters.
+        let at = queue.partition_point(|(other, _)| other.last_offset <= accepted.last_offset);
+        queue.insert(at, (accepted, token));
     }
 
     /// Takes the oldest append whose wait is over: `counted` is where the leader's own copy counts up to.

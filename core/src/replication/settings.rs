@@ -63,6 +63,7 @@ fn log_config(config: &config::LogConfig) -> log::LogConfig {
 
 fn produce_rules(config: &config::LogConfig) -> ProduceRules {
     let size = |bytes: u32| usize::try_from(bytes).unwrap_or(usize::MAX);
+    let defaults = ProduceRules::default();
     ProduceRules {
         max_message_bytes: size(config.max_message_bytes),
         segment_bytes: size(config.segment_bytes),
@@ -74,7 +75,10 @@ fn produce_rules(config: &config::LogConfig) -> ProduceRules {
         timestamp_after_max_ms: config.message_timestamp_after_max_ms,
         compacted: config.cleanup_policy.compact,
         compression: compression(config),
-        ..ProduceRules::default()
+        unpacked_bytes_max: size(config.max_message_bytes)
+            .saturating_mul(4)
+            .clamp(defaults.unpacked_bytes_max, log::RECORDS_BYTES_MAX),
+        ..defaults
     }
 }
 

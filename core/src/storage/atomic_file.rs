@@ -170,6 +170,16 @@ impl AtomicFile {
         Ok(false)
     }
 
+    /// Returns whether the current step, or the one that failed, is an fsync.
+    pub(crate) const fn is_syncing(&self) -> bool {
+        matches!(self.step, Step::Sync | Step::SyncDir)
+    }
+
+    /// Returns the file that the owner must close if it abandons the replacement.
+    pub(crate) fn open_file(&self) -> Option<FileId> {
+        matches!(self.step, Step::Open | Step::Cut | Step::Write | Step::Sync).then_some(self.file)
+    }
+
     fn sync(&self) -> FileOp {
         let target = SyncTarget {
             file: self.file,
@@ -225,6 +235,11 @@ impl ReadFile {
             reading: false,
             len_max,
         }
+    }
+
+    /// Returns the file that the owner must close if it abandons the read.
+    pub(crate) const fn file(&self) -> FileId {
+        self.file
     }
 
     /// Returns whether a completion belongs to this reading.

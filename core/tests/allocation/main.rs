@@ -10,7 +10,10 @@ use rand_chacha::{
     rand_core::{Rng as _, SeedableRng as _},
 };
 use seedlog_core::{
-    batch::{Compression, CompressionType, compress, decompress},
+    batch::{
+        BatchBuilder, Compression, CompressionType, NewRecord, ProduceRules, Validator, compress,
+        decompress,
+    },
     protocol::{
         ApiKey, ClientRequest, DecodeLimits, Listener, decode_request, decode_response, messages,
     },
@@ -164,6 +167,45 @@ fn bombs(worst: &mut usize) {
     }
 }
 
+/// A warm validator allocates nothing for a valid batch, and releases the memory of a bomb.
+fn validation() {
+    let rules = ProduceRules {
+        unpacked_bytes_max: 6 << 20,
+        ..ProduceRules::default()
+    };
+    let mut validator = Validator::default();
+    for codec in (0..5).filter_map(CompressionType::from_id) {
+        let [bomb, batch] = [8_000, 200].map(|records| {
+            let mut builder = BatchBuilder::new(Compression::of(codec));
+            let record = NewRecord {
+                value: Some(&[7; 1024]),
+                ..NewRecord::default()
+            };
+            (0..records)
+                .try_for_each(|_| builder.append(&record))
+                .and_then(|()| builder.build())
+                .expect("the batch is valid")
+        });
+        let region = Region::new(ALLOCATOR);
+        let error = validator
+            .validate(Some(&bomb), &rules, 0, &mut 0)
+            .expect_err("it is too large");
+        let change = region.change();
+        assert_eq!(error.kafka_code(), 10);
+        assert!(
+            change.bytes_allocated <= change.bytes_deallocated + SLACK,
+            "{codec:?}: {change:?}"
+        );
+        let mut validate = || {
+            validator
+                .validate(Some(&batch), &rules, 0, &mut 0)
+                .expect("the batch is valid")
+        };
+        validate();
+        assert_eq!(allocated(validate), 0, "{codec:?}");
+    }
+}
+
 #[test]
 fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
     let mut worst = 0;
@@ -194,6 +236,7 @@ fn no_frame_and_no_bomb_makes_a_decoder_allocate_beyond_its_bound() {
         + responses::<messages::BrokerHeartbeatRequestData>(&mut worst);
     println!("{answered} answers, at most {worst} bytes allocated");
     let mut worst = 0;
+    validation();
     bombs(&mut worst);
     println!("bombs: at most {worst} bytes allocated");
     assert!(asked > 100_000 && answered > 100_000, "{asked} {answered}");

@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord},
+    batch::{BatchBuilder, Compression, NewRecord, ProducerState},
     protocol::{
         KafkaString, encode_request,
         messages::wire::produce_request::{
@@ -23,7 +23,10 @@ pub(crate) struct Request {
 impl Request {
     /// Makes a request of about `request_bytes` for one partition, in records of one kibibyte.
     pub(crate) fn new(request_bytes: usize, partition: usize, acks: i16) -> Self {
-        let batch = batch(request_bytes);
+        Self::with_batch(&batch(request_bytes), partition, acks)
+    }
+
+    pub(crate) fn with_batch(batch: &Bytes, partition: usize, acks: i16) -> Self {
         let request = ProduceRequestData {
             acks,
             timeout_ms: 30_000,
@@ -41,7 +44,7 @@ impl Request {
         let bytes = encode_request(PRODUCE_VERSION, 1, "bench", &request).unwrap();
         let batch_at = bytes
             .windows(batch.len())
-            .position(|window| window == batch)
+            .position(|window| window == &batch[..])
             .expect("the batch is in the request");
         Self { bytes, batch_at }
     }
@@ -49,13 +52,20 @@ impl Request {
 
 /// Makes a batch that is about `request_bytes` long with the request around it.
 pub(crate) fn batch(request_bytes: usize) -> Bytes {
+    batch_of(
+        request_bytes,
+        (request_bytes / 1024).max(1),
+        ProducerState::NONE,
+    )
+}
+
+pub(crate) fn batch_of(request_bytes: usize, records: usize, producer: ProducerState) -> Bytes {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
     let timestamp = i64::try_from(now.as_millis()).unwrap();
-    let records = (request_bytes / 1024).max(1);
     // A record has about ten bytes around its value, a batch and a request about 150.
     let value_bytes = (request_bytes - 150) / records - 10;
     let value: Vec<u8> = (0..=250).cycle().take(value_bytes).collect();
-    let mut builder = BatchBuilder::new(Compression::None);
+    let mut builder = BatchBuilder::new(Compression::None).producer(producer);
     for _ in 0..records {
         let record = NewRecord {
             timestamp,

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|start|memory|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -28,6 +28,7 @@ mod failover;
 mod floor;
 mod measure;
 mod memory;
+mod records;
 mod replicated;
 mod report;
 mod start;
@@ -46,6 +47,9 @@ fn main() -> ExitCode {
     let mut passed = true;
     for work in plan.works() {
         passed &= compare(work, &plan);
+    }
+    if plan.asks_for("records") {
+        records::run(&plan, &scratch());
     }
     if plan.asks_for("start") {
         passed &= start::run(&plan, &scratch());

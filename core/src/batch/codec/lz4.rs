@@ -7,8 +7,8 @@ use lz4_flex::block::{
     compress_into, decompress_into, decompress_into_with_dict, get_maximum_output_size,
 };
 
-use super::CodecError;
 use super::xxh32::xxh32;
+use super::{CodecError, Framing};
 use crate::batch::header::CompressionType;
 
 const CODEC: CompressionType = CompressionType::Lz4;
@@ -51,18 +51,22 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
 }
 
 /// Reads one frame up to its end mark and ignores what follows, as Kafka does. Linked blocks are
-/// accepted although Kafka's own reader refuses them: a few clients write them.
-pub(super) fn decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, CodecError> {
+/// decoded, because older logs may hold them, but reported as unsupported.
+pub(super) fn decompress(
+    scratch: &mut Vec<u8>,
+    input: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<Framing, CodecError> {
     let (frame, mut rest) = FrameHeader::read(input).ok_or(CORRUPT)?;
-    let mut out = Vec::new();
-    let mut scratch = Vec::new();
     loop {
         let word = take_u32(&mut rest).ok_or(CORRUPT)?;
         if word == END_MARK {
-            return Ok(out);
+            return Ok(frame.check_end(input.len(), rest, out));
         }
         let length = usize::try_from(word & !STORED).map_err(|_| CORRUPT)?;
-        if length > frame.block_size {
+        // Kafka takes an empty stored block for the end mark, and other readers do not.
+        if length == 0 || length > frame.block_size {
             return Err(CORRUPT);
         }
         let (data, after) = rest.split_at_checked(length).ok_or(CORRUPT)?;
@@ -77,7 +81,7 @@ pub(super) fn decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, CodecErr
             }
             out.extend_from_slice(data);
         } else {
-            let unpacked = frame.unpack(data, &out, &mut scratch)?;
+            let unpacked = frame.unpack(data, out, scratch)?;
             if unpacked > room {
                 return Err(CodecError::OutputLimit { limit });
             }
@@ -90,6 +94,8 @@ struct FrameHeader {
     block_size: usize,
     linked: bool,
     block_checksums: bool,
+    content_checksum: bool,
+    content_size: Option<u64>,
 }
 
 impl FrameHeader {
@@ -120,8 +126,25 @@ impl FrameHeader {
             block_size,
             linked: flags & 0x20 == 0,
             block_checksums: flags & 0x10 != 0,
+            content_checksum: flags & 0x04 != 0,
+            content_size: descriptor.last_chunk().copied().map(u64::from_le_bytes),
         };
         Some((header, rest))
+    }
+
+    /// Checks the optional content size and checksum, which Kafka skips and liblz4 verifies.
+    fn check_end(&self, input_len: usize, mut rest: &[u8], content: &[u8]) -> Framing {
+        if self.linked || (self.content_checksum && rest.len() < 4) {
+            return Framing::Unsupported;
+        }
+        let wrong_checksum = self.content_checksum && take_u32(&mut rest) != Some(xxh32(content));
+        let wrong_size = self
+            .content_size
+            .is_some_and(|size| usize::try_from(size) != Ok(content.len()));
+        if wrong_checksum || wrong_size {
+            return Framing::Irregular;
+        }
+        Framing::ending_at(input_len - rest.len(), input_len)
     }
 
     /// Unpacks one block into `scratch` and gives its size.

@@ -9,6 +9,10 @@ mod snappy;
 mod xxh32;
 mod zstandard;
 
+use std::{fmt, io::Read};
+
+use bytes::Bytes;
+
 use super::header::CompressionType;
 
 /// Why records could not be packed or unpacked.
@@ -21,7 +25,7 @@ pub enum CodecError {
         codec: CompressionType,
     },
     /// Unpacking would give more bytes than allowed: a decompression bomb, or a limit set too low.
-    #[error("records decompress to more than {limit} bytes")]
+    #[error("decompressed records exceed the limit of {limit} bytes")]
     OutputLimit {
         /// The limit.
         limit: usize,
@@ -117,31 +121,114 @@ pub fn decompress(
     input: &[u8],
     limit: usize,
 ) -> Result<Vec<u8>, CodecError> {
+    let mut out = Vec::new();
     match codec {
-        CompressionType::None if input.len() > limit => Err(CodecError::OutputLimit { limit }),
-        CompressionType::None => Ok(input.to_vec()),
-        CompressionType::Gzip => gzip::decompress(input, limit),
-        CompressionType::Snappy => snappy::decompress(input, limit),
-        CompressionType::Lz4 => lz4::decompress(input, limit),
-        CompressionType::Zstd => zstandard::decompress(input, limit),
+        CompressionType::None => copy_bounded(input, limit, &mut out),
+        CompressionType::Gzip => gzip::decompress(&mut None, input, limit, &mut out),
+        CompressionType::Snappy => snappy::decompress(input, limit, &mut out),
+        CompressionType::Lz4 => lz4::decompress(&mut Vec::new(), input, limit, &mut out),
+        CompressionType::Zstd => zstandard::decompress(&mut None, input, limit, &mut out),
+    }?;
+    Ok(out)
+}
+
+/// Whether other decoders can read a stream that ours decoded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// The form that clients write.
+    Standard,
+    /// Standard up to `len`. Kafka ignores the remaining bytes; some clients fail on them.
+    Padded { len: usize },
+    /// Kafka reads it, but some clients fail or stop early.
+    Irregular,
+    /// Kafka and the Java client cannot read it.
+    Unsupported,
+}
+
+impl Framing {
+    const fn ending_at(len: usize, input_len: usize) -> Self {
+        if len < input_len {
+            Self::Padded { len }
+        } else {
+            Self::Standard
+        }
     }
 }
 
-/// Drains a decoder that reads from memory, one byte past the limit at most.
+/// Decoder state and an output buffer, created on first use and reused between batches.
+#[derive(Default)]
+pub(super) struct Decompressor {
+    out: Vec<u8>,
+    gzip: Option<gzip::Decoder<Bytes>>,
+    lz4_block: Vec<u8>,
+    zstd: Option<zstandard::Context>,
+}
+
+impl Decompressor {
+    /// A larger buffer is freed after use, so that one large batch does not pin memory.
+    const RETAINED_BYTES_MAX: usize = 4 << 20;
+
+    /// Decompresses `input` into [`Self::output`], up to `limit` bytes.
+    pub(super) fn run(
+        &mut self,
+        codec: CompressionType,
+        input: &Bytes,
+        limit: usize,
+    ) -> Result<Framing, CodecError> {
+        let out = &mut self.out;
+        out.clear();
+        match codec {
+            CompressionType::None => copy_bounded(input, limit, out),
+            CompressionType::Gzip => gzip::decompress(&mut self.gzip, input.clone(), limit, out),
+            CompressionType::Snappy => snappy::decompress(input, limit, out),
+            CompressionType::Lz4 => lz4::decompress(&mut self.lz4_block, input, limit, out),
+            CompressionType::Zstd => zstandard::decompress(&mut self.zstd, input, limit, out),
+        }
+    }
+
+    /// Returns the output of the last run, which is partial after an error.
+    pub(super) fn output(&self) -> &[u8] {
+        &self.out
+    }
+
+    /// Frees the buffers if the last batch was unusually large.
+    pub(super) fn shrink(&mut self) {
+        if self.out.capacity() > Self::RETAINED_BYTES_MAX {
+            *self = Self::default();
+        }
+    }
+}
+
+impl fmt::Debug for Decompressor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Decompressor").finish_non_exhaustive()
+    }
+}
+
+fn copy_bounded(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<Framing, CodecError> {
+    if input.len() > limit {
+        return Err(CodecError::OutputLimit { limit });
+    }
+    out.extend_from_slice(input);
+    Ok(Framing::Standard)
+}
+
+/// Appends a decoder's output to `out`, stopping one byte past the limit.
 fn read_bounded(
-    reader: impl std::io::Read,
+    reader: impl Read,
     codec: CompressionType,
-    size_hint: usize,
     limit: usize,
-) -> Result<Vec<u8>, CodecError> {
-    let mut out = Vec::with_capacity(size_hint.min(limit));
-    let bound = u64::try_from(limit).unwrap_or(u64::MAX).saturating_add(1);
-    std::io::Read::read_to_end(&mut std::io::Read::take(reader, bound), &mut out)
+    out: &mut Vec<u8>,
+) -> Result<(), CodecError> {
+    let room = u64::try_from(limit - out.len()).unwrap_or(u64::MAX);
+    reader
+        .take(room.saturating_add(1))
+        .read_to_end(out)
         .map_err(|_| CodecError::Corrupt { codec })?;
     if out.len() > limit {
         return Err(CodecError::OutputLimit { limit });
     }
-    Ok(out)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! blocks follow, each behind its length as a big-endian `i32`. Some clients send one raw block
 //! without framing; readers accept both.
 
-use super::CodecError;
+use super::{CodecError, Framing};
 use crate::batch::header::CompressionType;
 
 const CODEC: CompressionType = CompressionType::Snappy;
@@ -35,25 +35,34 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
     Ok(out)
 }
 
-pub(super) fn decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, CodecError> {
-    let mut out = Vec::new();
+pub(super) fn decompress(
+    input: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<Framing, CodecError> {
     let Some(mut rest) = strip_framing(input) else {
-        block(input, limit, &mut out)?;
-        return Ok(out);
+        block(input, limit, out)?;
+        return Ok(Framing::Standard);
     };
+    let mut is_standard = input[MAGIC.len()..].starts_with(&VERSIONS);
     while !rest.is_empty() {
         // Streams may be glued together: where a length should stand, another header may.
         if let Some(next) = strip_framing(rest) {
+            is_standard = false;
             rest = next;
             continue;
         }
         let (length, after) = rest.split_first_chunk::<4>().ok_or(CORRUPT)?;
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| CORRUPT)?;
         let (packed, after) = after.split_at_checked(length).ok_or(CORRUPT)?;
-        block(packed, limit, &mut out)?;
+        block(packed, limit, out)?;
         rest = after;
     }
-    Ok(out)
+    Ok(if is_standard {
+        Framing::Standard
+    } else {
+        Framing::Irregular
+    })
 }
 
 /// Skips magic and versions. The versions are not checked: clients disagree about their byte order.

@@ -1,9 +1,13 @@
 //! Zstandard (KIP-110).
 
-use super::{CodecError, read_bounded};
+use zstd::zstd_safe::{DCtx, find_frame_compressed_size};
+
+use super::{CodecError, Framing, read_bounded};
 use crate::batch::header::CompressionType;
 
 const CODEC: CompressionType = CompressionType::Zstd;
+
+pub(super) type Context = DCtx<'static>;
 
 pub(super) fn compress(input: &[u8], level: i32) -> Result<Vec<u8>, CodecError> {
     zstd::bulk::compress(input, level).map_err(|_| CodecError::Compress { codec: CODEC })
@@ -11,9 +15,18 @@ pub(super) fn compress(input: &[u8], level: i32) -> Result<Vec<u8>, CodecError> 
 
 /// Frames may follow each other. A frame's window of up to 128 MiB is reserved but only touched as
 /// far as output is produced, so the limit bounds the memory in use too.
-pub(super) fn decompress(input: &[u8], limit: usize) -> Result<Vec<u8>, CodecError> {
-    let hint = input.len().saturating_mul(4);
-    let decoder = zstd::stream::read::Decoder::with_buffer(input)
-        .map_err(|_| CodecError::Corrupt { codec: CODEC })?;
-    read_bounded(decoder, CODEC, hint, limit)
+pub(super) fn decompress(
+    context: &mut Option<Context>,
+    input: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<Framing, CodecError> {
+    let context = context.get_or_insert_with(DCtx::create);
+    let decoder = zstd::stream::read::Decoder::with_context(input, context);
+    read_bounded(decoder, CODEC, limit, out)?;
+    Ok(if find_frame_compressed_size(input) == Ok(input.len()) {
+        Framing::Standard
+    } else {
+        Framing::Irregular
+    })
 }

@@ -1,5 +1,6 @@
 //! Tests of record batches: against Kafka's own bytes, against each other, against damage.
 
+mod framing;
 mod hostile;
 mod kafka_bytes;
 mod round_trip;

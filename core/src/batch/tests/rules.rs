@@ -271,13 +271,9 @@ fn list_of_rejected_records_is_bounded() {
 }
 
 #[test]
-fn understated_max_timestamp_is_seen_by_the_deep_check_only() {
+fn understated_max_timestamp_is_corrected() {
     let lying = forged(&good(), 35, &1_700_000_000_001_i64.to_be_bytes());
-    assert_eq!(
-        check(&lying, &ProduceRules::default()).unwrap().to_bytes(),
-        lying
-    );
-    let honest = check(&lying, &rules(|r| r.deep_check = true)).unwrap();
+    let honest = check(&lying, &ProduceRules::default()).unwrap();
     assert_eq!(honest.to_bytes(), good());
 }
 
@@ -306,7 +302,7 @@ fn deep_check_refuses_offsets_that_do_not_count_up() {
 fn deep_check_refuses_what_does_not_parse() {
     let deep = rules(|r| r.deep_check = true);
     let stray = forged(&good(), 61, &[0x7f]);
-    assert!(check(&stray, &ProduceRules::default()).is_ok());
+    assert_eq!(default_code(&stray), INVALID_RECORD);
     assert_eq!(code(&stray, &deep), INVALID_RECORD);
     let packed = fixture_builder(Compression::of(CompressionType::Lz4))
         .build()

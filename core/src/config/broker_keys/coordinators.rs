@@ -5,7 +5,7 @@ use crate::config::{
     key::{
         ConfigKey,
         UpdateMode::{ClusterWide, ReadOnly},
-        known,
+        key, known,
     },
     kind::ConfigType::{Boolean, Int, List, Long, Short, String},
 };
@@ -82,8 +82,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     known("offsets.topic.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly),
     known("offsets.topic.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly),
     known("offsets.topic.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly),
-    known("producer.id.expiration.check.interval.ms", Int, Some("600000"), AtLeast(1), ReadOnly).internal(),
-    known("producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1), ClusterWide),
+    key("producer.id.expiration.check.interval.ms", Int, Some("600000"), AtLeast(1), ReadOnly, "How often idle producers are expired.").internal(),
+    key("producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1), ClusterWide, "How long a partition remembers an idempotent producer after its last append."),
     known("producer.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),
     known("share.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly),
     known("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide),

@@ -15,7 +15,7 @@
 //!
 //! Every step ends when all its operations completed, so a crash between any two leaves a folder that the next opening
 //! understands. Damage below the synced mark is never cut: the log goes offline, naming file and position.
-//! A truncation runs the same machine from `Tail` on, with an offset to stop at.
+//! A truncation runs the same machine from `Tail` on, with an offset to stop at. Both end by reloading the producer state.
 
 mod identity;
 mod plan;
@@ -213,7 +213,7 @@ impl Log {
             match self.advance(cx, &mut recovery) {
                 Ok(true) => {}
                 Ok(false) if recovery.is_foreign => return self.leave(cx, &recovery),
-                Ok(false) => return self.finish_opening(cx, &recovery),
+                Ok(false) => return self.load_producers(cx, recovery),
                 Err((file, at, reason)) => {
                     self.state = State::Open;
                     return self.go_offline(cx, file, at, reason);
@@ -221,6 +221,24 @@ impl Log {
             }
         }
         self.state = State::Opening(recovery);
+    }
+
+    fn load_producers(&mut self, cx: &mut LogContext<'_>, recovery: Box<Recovery>) {
+        let is_clean = self.hint.clean && !recovery.recovered;
+        self.producers
+            .reload(&self.segments, recovery.end, is_clean);
+        self.state = State::Opening(recovery);
+        self.poll_producers(cx);
+        self.finish_if_loaded(cx);
+    }
+
+    pub(super) fn finish_if_loaded(&mut self, cx: &mut LogContext<'_>) {
+        match std::mem::replace(&mut self.state, State::Closed) {
+            State::Opening(recovery) if !self.producers.is_loading() => {
+                self.finish_opening(cx, &recovery)
+            }
+            state => self.state = state,
+        }
     }
 
     pub(super) fn on_recovery(
@@ -353,7 +371,7 @@ impl Log {
 
     fn clear_leftovers(&mut self, cx: &mut LogContext<'_>, recovery: &mut Recovery) {
         recovery.step = Step::Clear;
-        recovery.plan = plan::plan(&std::mem::take(&mut recovery.listing));
+        recovery.plan = plan::plan(&recovery.listing);
         let plan = recovery.plan.clone();
         for name in plan.remove_first {
             let path = self.dir.join(&name);
@@ -412,6 +430,9 @@ impl Log {
         cx: &mut LogContext<'_>,
         recovery: &mut Recovery,
     ) -> Result<bool, Refusal> {
+        let (producers, write_times, mut io) = self.side_files(cx);
+        producers.on_listing(&recovery.listing);
+        write_times.on_listing(&mut io, &recovery.listing);
         let table = recovery
             .epoch_text
             .as_ref()

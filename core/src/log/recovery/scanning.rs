@@ -313,6 +313,9 @@ impl Log {
                 recovery.end = facts.base;
                 return ChunkEnd::Stop;
             }
+            if facts.next() > recovery.recovery_point {
+                self.producers.on_recovered(batch);
+            }
             self.take_batch(recovery, &facts);
             rest = behind;
         }

@@ -91,6 +91,8 @@ impl Log {
         self.hint.recovery_point = offset;
         self.hint.synced = offset;
         self.hurry_deletions(cx, offset);
+        self.producers.clear(offset);
+        self.poll_producers(cx);
         self.settle_emptied();
         cx.events.push(LogEvent::Truncated { end: offset });
     }

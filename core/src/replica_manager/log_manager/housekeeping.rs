@@ -1,6 +1,11 @@
 //! Work that comes back at intervals: retention, checkpoints.
 
-use crate::{config::BrokerSettings, time::Instant};
+use crate::{
+    cluster::Cluster,
+    replica_manager::Env,
+    replication::{Partitions, SlotId},
+    time::Instant,
+};
 
 /// A kind of recurring work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,12 +16,15 @@ pub(super) enum Chore {
     RecoveryPoints,
     /// Write high watermarks (`replica.high.watermark.checkpoint.interval.ms`).
     HighWatermarks,
+    /// Expire idle producers (`producer.id.expiration.check.interval.ms`).
+    ProducerExpiry,
 }
 
-const CHORES: [Chore; 3] = [
+const CHORES: [Chore; 4] = [
     Chore::Retention,
     Chore::RecoveryPoints,
     Chore::HighWatermarks,
+    Chore::ProducerExpiry,
 ];
 
 /// When each chore is next due.
@@ -27,7 +35,8 @@ pub(super) struct Housekeeping {
 
 impl Housekeeping {
     /// Starts all intervals now.
-    pub(super) fn new(now: Instant, settings: &BrokerSettings) -> Self {
+    pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
+        let settings = &cluster.settings;
         let every = |millis: i64| {
             // An interval of 0 would be due for ever.
             let millis = u64::try_from(millis).unwrap_or(1).max(1);
@@ -38,6 +47,12 @@ impl Housekeeping {
                 every(settings.log_retention_check_interval_ms),
                 every(settings.log_flush_offset_checkpoint_interval_ms),
                 every(settings.replica_high_watermark_checkpoint_interval_ms),
+                every(
+                    cluster
+                        .layers()
+                        .broker_number("producer.id.expiration.check.interval.ms")
+                        .unwrap_or(i64::MAX),
+                ),
             ],
         }
     }
@@ -57,5 +72,21 @@ impl Housekeeping {
             .map(|(due, _)| *due)
             .min()
             .unwrap_or(Instant::NEVER)
+    }
+}
+
+/// Forgets the producers that have been idle for `producer.id.expiration.ms`.
+pub(super) fn expire_producers(env: &mut Env<'_>, partitions: &mut Partitions) {
+    let expiration_ms = env
+        .cluster()
+        .layers()
+        .broker_number("producer.id.expiration.ms");
+    let now_ms = env.io.now.wall.as_millis();
+    let cutoff_ms = now_ms.saturating_sub(expiration_ms.unwrap_or(i64::MAX));
+    let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
+    for slot in slots {
+        partitions.with(&mut env.io, slot, |partition, _, _| {
+            partition.expire_producers(cutoff_ms);
+        });
     }
 }

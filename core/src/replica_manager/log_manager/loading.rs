@@ -134,7 +134,7 @@ impl LogManager {
         partitions: &Partitions,
     ) {
         let cluster = env.cluster();
-        self.housekeeping = Some(Housekeeping::new(env.io.now.instant, &cluster.settings));
+        self.housekeeping = Some(Housekeeping::new(env.io.now.instant, cluster));
         self.synced_marks
             .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());
         self.clear_leftovers(env, partitions);

@@ -124,6 +124,7 @@ impl LogManager {
         {
             match chore {
                 Chore::Retention => self.apply_retention(env, partitions),
+                Chore::ProducerExpiry => housekeeping::expire_producers(env, partitions),
                 Chore::RecoveryPoints => self.checkpoint_recovery_points(env, partitions),
                 Chore::HighWatermarks => self.checkpoint_high_watermarks(env, partitions),
             }

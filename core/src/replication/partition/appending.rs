@@ -4,7 +4,7 @@ use super::{Partition, PartitionState};
 use crate::{
     batch::{Batch, TimestampType},
     ids::Offset,
-    log::{AppendBatch, AppendError, LogContext},
+    log::{AppendBatch, AppendError, LogContext, Sequenced},
     replication::{Accepted, AckToken, Acks, Effects},
 };
 
@@ -65,7 +65,13 @@ impl Partition {
         Ok(())
     }
 
-    /// Appends a checked batch and parks its acknowledgement.
+    /// Forgets the idempotent producers whose last append was at or before `cutoff_ms`.
+    pub(crate) fn expire_producers(&mut self, cutoff_ms: i64) {
+        self.log.expire_producers(cutoff_ms);
+    }
+
+    /// Appends a checked batch and parks its acknowledgement. An idempotent producer's retry is not appended: it is
+    /// acknowledged with the original's offset, once the original satisfies `acks`.
     ///
     /// # Errors
     /// Says why nothing was appended.
@@ -80,6 +86,19 @@ impl Partition {
         self.check_writable(acks)?;
         let epoch = self.leader_epoch().ok_or(AppendRefusal::NotLeader)?;
         let header = batch.header();
+        let sequenced = self.log.producers().check(header, log.planted);
+        let sequenced = sequenced.map_err(|_| AppendRefusal::Log(AppendError::Malformed))?;
+        if let Sequenced::Duplicate(original) = sequenced {
+            let accepted = Accepted {
+                base_offset: original.base_offset(),
+                last_offset: original.last_offset,
+                // Kafka returns this under CreateTime too.
+                log_append_time: original.timestamp,
+            };
+            self.parked.park(acks, accepted, token);
+            self.settle(log, effects);
+            return Ok(());
+        }
         let log_append_time = match header.attributes().timestamp_type() {
             TimestampType::LogAppendTime => header.max_timestamp(),
             TimestampType::CreateTime => -1,

@@ -424,6 +424,10 @@ impl Partition {
             LogEvent::Truncated { .. } => {
                 effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
                 self.on_truncated(log, effects);
+                // The log ignores a close while it truncates.
+                if self.closing {
+                    self.log.close(log);
+                }
             }
             LogEvent::StartMoved { .. } | LogEvent::EpochRecorded { .. } => {}
         }

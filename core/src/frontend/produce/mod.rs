@@ -1,18 +1,23 @@
 //! Produce: check and append each partition's batch, answer once every copy asked for counts.
 
+mod errors;
+mod retries;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
-    batch::{BatchError, ProduceRules, REJECTED_RECORDS_MAX, RejectedRecord, validate_produce},
+    batch::{ProduceRules, REJECTED_RECORDS_MAX, Validator},
+    log::{SequenceError, Sequenced},
     protocol::{
-        ErrorCode, Few, KafkaString, LeaderIdAndEpoch, NodeEndpoint, ProducePartition,
-        ProducePartitionResponse, ProduceRequest, ProduceResponse, ProduceTopicResponse,
-        RecordError,
+        ErrorCode, Few, LeaderIdAndEpoch, NodeEndpoint, ProducePartition, ProducePartitionResponse,
+        ProduceRequest, ProduceResponse, ProduceTopicResponse,
     },
-    replication::{AckToken, Acknowledged, Acks, AppendFailure, AppendRefusal},
+    replication::{AckToken, Acknowledged, Acks, AppendFailure},
     time::Instant,
 };
+use errors::Refusal;
+use retries::{BatchId, ExpectedRetries};
 
 /// From this version a Produce may carry Zstandard (KIP-110).
 const ZSTD_SINCE: i16 = 7;
@@ -46,6 +51,7 @@ struct Answer {
 struct Place {
     response: ProducePartitionResponse,
     waits: bool,
+    batch: Option<BatchId>,
 }
 
 /// All Produce requests that wait.
@@ -54,117 +60,13 @@ pub(super) struct PendingProduces {
     pending: BTreeMap<u64, Pending>,
     deadlines: BTreeSet<(Instant, u64)>,
     next: u64,
+    validator: Validator,
+    retries: ExpectedRetries,
 }
 
 impl PendingProduces {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.deadlines.first().map(|(deadline, _)| *deadline)
-    }
-}
-
-/// Why a partition's batch is not, or not certainly, in the log: what the answer says.
-#[derive(Debug)]
-struct Refusal {
-    code: ErrorCode,
-    message: Option<String>,
-    records: Vec<RejectedRecord>,
-    log_start: i64,
-}
-
-impl Refusal {
-    const fn code(code: ErrorCode) -> Self {
-        Self {
-            code,
-            message: None,
-            records: Vec::new(),
-            log_start: -1,
-        }
-    }
-
-    fn into_response(self, index: i32) -> ProducePartitionResponse {
-        let record = |rejected: RejectedRecord| RecordError {
-            batch_index: rejected.batch_index,
-            message: Some(KafkaString::from(rejected.reason.to_string())),
-        };
-        ProducePartitionResponse {
-            index,
-            error_code: self.code,
-            base_offset: -1,
-            log_append_time_ms: -1,
-            log_start_offset: self.log_start,
-            record_errors: self.records.into_iter().map(record).collect(),
-            error_message: self.message.map(KafkaString::from),
-            ..ProducePartitionResponse::default()
-        }
-    }
-}
-
-impl Refusal {
-    /// Says what is wrong with a batch; once it is known to be one, the answer carries the log start (as in Kafka).
-    fn of_batch(error: BatchError, log_start: i64) -> Self {
-        let is_batch = !matches!(
-            error,
-            BatchError::NoBatch | BatchError::MultipleBatches | BatchError::OldMagic { .. }
-        );
-        let refusal = Self::from(error);
-        let names_start = matches!(
-            refusal.code,
-            ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp
-        );
-        if is_batch && names_start {
-            Self {
-                log_start,
-                ..refusal
-            }
-        } else {
-            refusal
-        }
-    }
-
-    /// Says why a partition takes nothing; a leader that only lacks company tells its log start (as in Kafka).
-    fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
-        match refusal {
-            AppendRefusal::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),
-            AppendRefusal::NotEnoughReplicas => Self {
-                log_start,
-                ..Self::code(ErrorCode::NotEnoughReplicas)
-            },
-            AppendRefusal::Offline | AppendRefusal::Log(_) => {
-                Self::code(ErrorCode::KafkaStorageError)
-            }
-        }
-    }
-}
-
-impl From<AppendFailure> for Refusal {
-    fn from(failure: AppendFailure) -> Self {
-        match failure {
-            AppendFailure::NoSpace => Self {
-                message: Some(
-                    "The broker's disk is full; writes resume when space is freed.".to_owned(),
-                ),
-                ..Self::code(ErrorCode::KafkaStorageError)
-            },
-            AppendFailure::NotWritten | AppendFailure::Offline => {
-                Self::code(ErrorCode::KafkaStorageError)
-            }
-            AppendFailure::NotLeader | AppendFailure::Deleted => {
-                Self::code(ErrorCode::NotLeaderOrFollower)
-            }
-        }
-    }
-}
-
-impl From<BatchError> for Refusal {
-    fn from(error: BatchError) -> Self {
-        let code =
-            ErrorCode::from_code(error.kafka_code()).unwrap_or(ErrorCode::UnknownServerError);
-        Self {
-            code,
-            message: Some(error.to_string()),
-            records: error.rejected_records().to_vec(),
-            log_start: -1,
-        }
     }
 }
 
@@ -189,7 +91,20 @@ pub(super) fn execute(
     let mut failed = false;
     let mut unpacked = 0;
     let answer = for_each_partition(services, call, &request, id, |services, token, target| {
-        let appended = append(services, call, target, (acks, token), &mut unpacked);
+        let produces = &mut frontend.produces;
+        let appended = append(
+            produces,
+            services,
+            call,
+            target,
+            (acks, token),
+            &mut unpacked,
+        );
+        if let (Err(refusal), Some(batch)) = (&appended, target.batch) {
+            produces
+                .retries
+                .on_rejected(batch, refusal.code, services.now.instant);
+        }
         failed |= appended.is_err();
         appended
     });
@@ -224,6 +139,7 @@ pub(super) fn execute(
 struct Target<'a> {
     topic: TopicRef<'a>,
     partition: &'a ProducePartition,
+    batch: Option<BatchId>,
 }
 
 fn for_each_partition(
@@ -251,16 +167,26 @@ fn for_each_partition(
             };
             let by_id = call.version >= TOPIC_ID_SINCE;
             let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
+            let batch = BatchId::of(&topic, partition);
             batches += 1;
             let appended = if batches > BATCHES_MAX {
                 Err(Refusal::code(ErrorCode::InvalidRequest))
             } else {
-                append(services, token, &Target { topic, partition })
+                append(
+                    services,
+                    token,
+                    &Target {
+                        topic,
+                        partition,
+                        batch,
+                    },
+                )
             };
             let place = match appended {
                 Ok(waits) => Place {
                     response: unanswered(partition.index),
                     waits,
+                    batch,
                 },
                 Err(mut refusal) => {
                     refusal.records.truncate(named);
@@ -268,6 +194,7 @@ fn for_each_partition(
                     Place {
                         response: refusal.into_response(partition.index),
                         waits: false,
+                        batch,
                     }
                 }
             };
@@ -286,12 +213,16 @@ fn for_each_partition(
 
 /// Appends one partition's batch; returns whether its acknowledgement must be waited for.
 fn append(
+    produces: &mut PendingProduces,
     services: &mut Services<'_>,
     call: Call,
     target: &Target<'_>,
     (acks, token): (Acks, AckToken),
     unpacked: &mut usize,
 ) -> Result<bool, Refusal> {
+    let earlier_error = target
+        .batch
+        .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
     let slot = services
         .slot(&target.topic, target.partition.index)
         .map_err(Refusal::code)?;
@@ -309,11 +240,24 @@ fn append(
         ..partition.settings().produce_rules
     };
     let records = target.partition.records.as_ref();
-    let batch = validate_produce(records, &rules, now_ms, unpacked)
+    let batch = produces
+        .validator
+        .validate(records, &rules, now_ms, unpacked)
         .map_err(|error| Refusal::of_batch(error, log_start))?;
     if batch.header().attributes().is_transactional() {
         // Without transactions such a batch would hold readers of committed records back for ever.
         return Err(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed));
+    }
+    let sequenced = partition
+        .log()
+        .producers()
+        .check(batch.header(), context.planted);
+    match (sequenced, earlier_error) {
+        (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
+            return Err(Refusal::code(code));
+        }
+        (Err(error), _) => return Err(Refusal::of_sequence(error, log_start)),
+        (Ok(_), _) => {}
     }
     partitions
         .append(&mut context, slot, batch, acks, token)
@@ -415,6 +359,10 @@ pub(super) fn on_acknowledged(
         }
         Err(failure) => {
             place.response = Refusal::from(failure).into_response(place.response.index);
+            if let Some(batch) = place.batch {
+                let retries = &mut frontend.produces.retries;
+                retries.on_rejected(batch, place.response.error_code, services.now.instant);
+            }
         }
     }
     pending.answer.waiting -= 1;
@@ -451,22 +399,5 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
                 Refusal::code(ErrorCode::RequestTimedOut).into_response(place.response.index);
         }
         late.answer.send(frontend, services, late.call);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leader_without_company_tells_its_log_start_and_others_do_not() {
-        let start = |refusal| {
-            Refusal::of_append(refusal, 7)
-                .into_response(0)
-                .log_start_offset
-        };
-        assert_eq!(start(AppendRefusal::NotEnoughReplicas), 7);
-        assert_eq!(start(AppendRefusal::NotLeader), -1);
-        assert_eq!(start(AppendRefusal::Offline), -1);
     }
 }

@@ -1,0 +1,141 @@
+//! The per-partition errors of a Produce response.
+
+use crate::{
+    batch::{BatchError, RejectedRecord},
+    log::SequenceError,
+    protocol::{ErrorCode, KafkaString, ProducePartitionResponse, RecordError},
+    replication::{AppendFailure, AppendRefusal},
+};
+
+/// Why a partition's batch is not, or not certainly, in the log: what the answer says.
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) code: ErrorCode,
+    message: Option<String>,
+    pub(super) records: Vec<RejectedRecord>,
+    log_start: i64,
+}
+
+impl Refusal {
+    pub(super) const fn code(code: ErrorCode) -> Self {
+        Self {
+            code,
+            message: None,
+            records: Vec::new(),
+            log_start: -1,
+        }
+    }
+
+    pub(super) fn into_response(self, index: i32) -> ProducePartitionResponse {
+        let record = |rejected: RejectedRecord| RecordError {
+            batch_index: rejected.batch_index,
+            message: Some(KafkaString::from(rejected.reason.to_string())),
+        };
+        ProducePartitionResponse {
+            index,
+            error_code: self.code,
+            base_offset: -1,
+            log_append_time_ms: -1,
+            log_start_offset: self.log_start,
+            record_errors: self.records.into_iter().map(record).collect(),
+            error_message: self.message.map(KafkaString::from),
+            ..ProducePartitionResponse::default()
+        }
+    }
+
+    pub(super) fn of_sequence(error: SequenceError, log_start: i64) -> Self {
+        let code = match error {
+            SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
+        };
+        Self {
+            message: Some(error.to_string()),
+            log_start,
+            ..Self::code(code)
+        }
+    }
+
+    /// Says what is wrong with a batch; once it is known to be one, the answer carries the log start (as in Kafka).
+    pub(super) fn of_batch(error: BatchError, log_start: i64) -> Self {
+        let is_batch = !matches!(
+            error,
+            BatchError::NoBatch | BatchError::MultipleBatches | BatchError::OldMagic { .. }
+        );
+        let refusal = Self::from(error);
+        let names_start = matches!(
+            refusal.code,
+            ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp
+        );
+        if is_batch && names_start {
+            Self {
+                log_start,
+                ..refusal
+            }
+        } else {
+            refusal
+        }
+    }
+
+    /// Says why a partition takes nothing; a leader that only lacks company tells its log start (as in Kafka).
+    pub(super) fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
+        match refusal {
+            AppendRefusal::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),
+            AppendRefusal::NotEnoughReplicas => Self {
+                log_start,
+                ..Self::code(ErrorCode::NotEnoughReplicas)
+            },
+            AppendRefusal::Offline | AppendRefusal::Log(_) => {
+                Self::code(ErrorCode::KafkaStorageError)
+            }
+        }
+    }
+}
+
+impl From<AppendFailure> for Refusal {
+    fn from(failure: AppendFailure) -> Self {
+        match failure {
+            AppendFailure::NoSpace => Self {
+                message: Some(
+                    "The broker's disk is full; writes resume when space is freed.".to_owned(),
+                ),
+                ..Self::code(ErrorCode::KafkaStorageError)
+            },
+            AppendFailure::NotWritten | AppendFailure::Offline => {
+                Self::code(ErrorCode::KafkaStorageError)
+            }
+            AppendFailure::NotLeader | AppendFailure::Deleted => {
+                Self::code(ErrorCode::NotLeaderOrFollower)
+            }
+        }
+    }
+}
+
+impl From<BatchError> for Refusal {
+    fn from(error: BatchError) -> Self {
+        let code =
+            ErrorCode::from_code(error.kafka_code()).unwrap_or(ErrorCode::UnknownServerError);
+        Self {
+            code,
+            message: Some(error.to_string()),
+            records: error.rejected_records().to_vec(),
+            log_start: -1,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leader_without_company_tells_its_log_start_and_others_do_not() {
+        let start = |refusal| {
+            Refusal::of_append(refusal, 7)
+                .into_response(0)
+                .log_start_offset
+        };
+        assert_eq!(start(AppendRefusal::NotEnoughReplicas), 7);
+        assert_eq!(start(AppendRefusal::NotLeader), -1);
+        assert_eq!(start(AppendRefusal::Offline), -1);
+    }
+}

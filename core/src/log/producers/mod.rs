@@ -1,0 +1,320 @@
+//! The state of idempotent producers, kept in step with the log on every replica.
+//!
+//! An append updates the table and a failed write rolls it back. Opening or truncating the log reloads it from the latest valid
+//! snapshot and the batches after it. A log that never had a producer id has no producer files and reloads nothing.
+
+mod replay;
+mod snapshot;
+mod store;
+mod table;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::collections::VecDeque;
+
+use super::{
+    segment::Segment,
+    side_files::{Failure, Io},
+};
+use crate::{
+    batch::BatchHeader,
+    event::Event,
+    ids::Offset,
+    planted::Planted,
+    storage::{Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
+};
+use replay::Replay;
+use store::{SnapshotStore, snapshot_path};
+use table::{CachedBatch, PRODUCERS_MAX, ProducerEntry};
+pub(crate) use table::{ProducerTable, SequenceError, Sequenced};
+
+/// A snapshot is taken after this many bytes, which bounds the replay.
+const SNAPSHOT_INTERVAL_BYTES: usize = 128 << 20;
+
+/// A periodic checkpoint skips the snapshot below this many bytes: replaying them is cheaper than the fsyncs.
+const CHECKPOINT_BYTES_MIN: usize = 1 << 20;
+
+/// Restores a producer's entry if the write of the batch at `offset` fails.
+#[derive(Debug)]
+struct Rollback {
+    offset: Offset,
+    producer_id: i64,
+    previous: Option<ProducerEntry>,
+}
+
+/// The steps of a reload, in order.
+#[derive(Debug)]
+enum Loading {
+    /// Waits until stale snapshots are removed.
+    Removal,
+    Snapshot(Offset, ReadFile),
+    Replay(Replay),
+}
+
+/// The producer state of one log.
+#[derive(Debug, Default)]
+pub(super) struct Producers {
+    table: ProducerTable,
+    rollbacks: VecDeque<Rollback>,
+    store: SnapshotStore,
+    bytes_since_snapshot: usize,
+    /// The reload in progress, and the log end.
+    loading: Option<Box<(Loading, Offset)>>,
+}
+
+impl Producers {
+    pub(super) const fn table(&self) -> &ProducerTable {
+        &self.table
+    }
+
+    /// Returns whether the log ever had a batch with a producer id.
+    pub(super) const fn is_used(&self) -> bool {
+        self.store.first_offset().is_some()
+    }
+
+    pub(super) const fn is_loading(&self) -> bool {
+        self.loading.is_some()
+    }
+
+    /// Returns whether a clean shutdown has nothing to wait for.
+    pub(super) fn is_idle(&self) -> bool {
+        self.store.is_idle() && self.store.unmarked().is_none()
+    }
+
+    /// Returns the highest safe recovery point. Without the marker, only recovery's scan finds the first producer batch.
+    pub(super) fn recovery_point_max(&self) -> Offset {
+        self.store.unmarked().unwrap_or(Offset::MAX)
+    }
+
+    /// Returns whether the first snapshot that covers the records below `offset` is still being written.
+    pub(super) fn needs_records_below(&self, offset: Offset) -> bool {
+        self.store.pending() >= Some(offset) && self.store.latest() < Some(offset)
+    }
+
+    pub(super) fn on_listing(&mut self, listing: &[DirEntry]) {
+        self.store.on_listing(listing);
+    }
+
+    /// Takes a batch that recovery found past the recovery point.
+    pub(super) fn on_recovered(&mut self, batch: &[u8]) {
+        if let Ok(header) = BatchHeader::read(batch)
+            && is_sequenced(header)
+        {
+            self.store.note_batch(header.base_offset());
+        }
+    }
+
+    /// Applies a batch whose write was submitted.
+    pub(super) fn on_append(&mut self, io: &mut Io<'_>, header: BatchHeader<'_>) {
+        let offset = header.base_offset();
+        if self.bytes_since_snapshot >= SNAPSHOT_INTERVAL_BYTES {
+            self.take_snapshot(offset);
+        }
+        if is_sequenced(header) {
+            self.store.note_batch(offset);
+            let previous = apply(&mut self.table, header, io.now_ms);
+            self.rollbacks.push_back(Rollback {
+                offset,
+                producer_id: header.producer_id(),
+                previous,
+            });
+            let evicted = self.table.evict();
+            if evicted > 0 {
+                io.emit(Event::ProducersEvicted {
+                    partition: io.partition.clone(),
+                    evicted,
+                    limit: PRODUCERS_MAX,
+                });
+            }
+        }
+        if self.is_used() {
+            self.bytes_since_snapshot += header.total_size();
+        }
+    }
+
+    /// Rolls back the batches from `end` on, which could not be written.
+    pub(super) fn roll_back(&mut self, end: Offset) {
+        let kept = self
+            .rollbacks
+            .partition_point(|rollback| rollback.offset < end);
+        for rollback in self.rollbacks.drain(kept..).rev() {
+            self.table.restore(rollback.producer_id, rollback.previous);
+        }
+        if self.store.cancel_above(end) {
+            self.bytes_since_snapshot += CHECKPOINT_BYTES_MIN;
+        }
+    }
+
+    /// Queues a snapshot at the log end, unless nothing was appended since the last one.
+    pub(super) fn take_snapshot(&mut self, end: Offset) {
+        if std::mem::take(&mut self.bytes_since_snapshot) > 0 {
+            self.store.queue(end, snapshot::encode(&self.table));
+        }
+    }
+
+    pub(super) fn checkpoint(&mut self, end: Offset, is_closing: bool) {
+        self.store.retry_marker();
+        if is_closing || self.bytes_since_snapshot >= CHECKPOINT_BYTES_MIN {
+            self.take_snapshot(end);
+        }
+    }
+
+    /// Removes the snapshots of deleted segments. Their producers stay until they expire, so a later snapshot must exist.
+    pub(super) fn on_segments_deleted(&mut self, remaining: &[Segment], end: Offset) {
+        self.store.prune(remaining);
+        let first = remaining.first().map(|segment| segment.base);
+        if self.is_used() && self.store.latest().max(self.store.pending()) < first {
+            self.store.queue(end, snapshot::encode(&self.table));
+        }
+    }
+
+    pub(super) fn expire(&mut self, cutoff_ms: i64) {
+        self.table.expire(cutoff_ms);
+    }
+
+    /// Starts to rebuild the state of a log that now ends at `end`. `is_clean` means that it follows a clean shutdown.
+    pub(super) fn reload(&mut self, segments: &[Segment], end: Offset, is_clean: bool) {
+        if !self.is_used() {
+            return;
+        }
+        if !is_clean || self.store.latest() > Some(end) {
+            self.store.sync_removals();
+        }
+        // A snapshot before the first segment would miss the deleted batches in between, and reject valid sequences.
+        let first = segments.first().map_or(end, |segment| segment.base);
+        self.store
+            .remove_if(|offset| !(first..=end).contains(&offset));
+        self.reset(end);
+        self.loading = Some(Box::new((Loading::Removal, end)));
+    }
+
+    /// Forgets all producers: the log restarts empty at `end`.
+    pub(super) fn clear(&mut self, end: Offset) {
+        self.reset(Offset::MIN);
+        if self.store.has_snapshots() {
+            self.store.remove_if(|_| true);
+            self.store.sync_removals();
+            self.loading = Some(Box::new((Loading::Removal, end)));
+        }
+    }
+
+    fn reset(&mut self, end: Offset) {
+        self.table = ProducerTable::default();
+        self.rollbacks.clear();
+        self.bytes_since_snapshot = 0;
+        self.store.cancel_above(end);
+    }
+
+    /// Submits the file operations that are due.
+    pub(super) fn poll(&mut self, io: &mut Io<'_>, written_end: Offset) {
+        while self
+            .rollbacks
+            .front()
+            .is_some_and(|rollback| rollback.offset < written_end)
+        {
+            self.rollbacks.pop_front();
+        }
+        self.store.poll(io, written_end);
+        if let Some(&(Loading::Removal, end)) = self.loading.as_deref()
+            && self.store.is_idle()
+        {
+            let first = io.segments.first().map_or(end, |segment| segment.base);
+            match self.store.latest().filter(|offset| *offset >= first) {
+                Some(offset) => {
+                    let path = snapshot_path(io.dir, offset);
+                    let read =
+                        ReadFile::start(io.storage, io.owner, path, snapshot::FILE_BYTES_MAX);
+                    self.loading = Some(Box::new((Loading::Snapshot(offset, read), end)));
+                }
+                None => self.replay(io, first.max(self.store.first_offset().unwrap_or(end)), end),
+            }
+        }
+    }
+
+    fn replay(&mut self, io: &mut Io<'_>, from: Offset, end: Offset) {
+        let is_needed = from < end && !io.planted.has(Planted::B53);
+        self.loading = is_needed.then(|| Box::new((Loading::Replay(Replay::start(io, from)), end)));
+    }
+
+    pub(super) fn awaits(&self, id: OpId) -> bool {
+        self.store.awaits(id)
+            || match self.loading.as_deref() {
+                Some((Loading::Snapshot(_, read), _)) => read.awaits(id),
+                Some((Loading::Replay(replay), _)) => replay.awaits(id),
+                Some((Loading::Removal, _)) | None => false,
+            }
+    }
+
+    pub(super) fn on_completion(
+        &mut self,
+        io: &mut Io<'_>,
+        completion: Completion,
+    ) -> Result<(), Failure> {
+        if self.store.awaits(completion.id) {
+            return self.store.on_completion(io, completion);
+        }
+        match self.loading.as_deref_mut() {
+            Some((Loading::Snapshot(offset, read), end)) => {
+                let (offset, end) = (*offset, *end);
+                let table = match read.on_completion(io.storage, completion) {
+                    Ok(ReadProgress::Pending) => return Ok(()),
+                    Ok(ReadProgress::Content(file)) => snapshot::decode(&file, offset),
+                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
+                };
+                if let Some(table) = table {
+                    self.table = table;
+                    self.replay(io, offset, end);
+                } else {
+                    io.emit(Event::ProducerSnapshotCorrupt {
+                        partition: io.partition.clone(),
+                        file: snapshot_path(io.dir, offset),
+                    });
+                    self.store.remove_if(|other| other == offset);
+                    self.loading = Some(Box::new((Loading::Removal, end)));
+                }
+            }
+            Some((Loading::Replay(replay), _)) => {
+                let now_ms = io.now_ms;
+                let is_done = replay.on_completion(io, completion, |header| {
+                    self.bytes_since_snapshot = self
+                        .bytes_since_snapshot
+                        .saturating_add(header.total_size());
+                    if is_sequenced(header) {
+                        apply(&mut self.table, header, now_ms);
+                        self.table.evict();
+                    }
+                })?;
+                if is_done {
+                    self.loading = None;
+                }
+            }
+            Some((Loading::Removal, _)) | None => unreachable!("the completion was awaited"),
+        }
+        Ok(())
+    }
+
+    /// Abandons all file operations and returns the files that are still open.
+    pub(super) fn abandon(&mut self) -> [Option<FileId>; 2] {
+        self.reset(Offset::MIN);
+        let reading = self.loading.take().and_then(|loading| match loading.0 {
+            Loading::Removal => None,
+            Loading::Snapshot(_, read) => Some(read.file()),
+            Loading::Replay(replay) => Some(replay.file()),
+        });
+        [self.store.abandon(), reading]
+    }
+}
+
+/// Control batches have a producer id but no sequence.
+fn is_sequenced(header: BatchHeader<'_>) -> bool {
+    header.has_producer_id() && header.base_sequence() >= 0
+}
+
+fn apply(table: &mut ProducerTable, header: BatchHeader<'_>, now_ms: i64) -> Option<ProducerEntry> {
+    table.push(
+        header.producer_id(),
+        header.producer_epoch(),
+        CachedBatch::of(header),
+        now_ms,
+    )
+}

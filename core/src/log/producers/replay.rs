@@ -1,0 +1,145 @@
+//! Reads the batches from an offset to the log end, one chunk at a time.
+
+use crate::{
+    batch::BatchHeader,
+    ids::Offset,
+    log::{
+        scan::{Chain, Found, crc_fits, look},
+        segment::FileKind,
+        side_files::{Failure, Io},
+    },
+    storage::{Completion, FileId, FileOp, OpId, OpResult, Owner},
+};
+
+const CHUNK_BYTES: u32 = 1 << 20;
+
+/// A replay in progress. The log is out of service meanwhile, so its segments do not change.
+#[derive(Debug)]
+pub(super) struct Replay {
+    from: Offset,
+    segment: usize,
+    position: u32,
+    chain: Chain,
+    /// `position` came from the offset index, and no batch has confirmed it yet.
+    from_index: bool,
+    requested: u32,
+    file: FileId,
+    op: OpId,
+}
+
+impl Replay {
+    /// Starts at `from`, which must be inside the log.
+    pub(super) fn start(io: &mut Io<'_>, from: Offset) -> Self {
+        let after = io.segments.partition_point(|segment| segment.base <= from);
+        Self::open(io, after.saturating_sub(1), from)
+    }
+
+    fn open(io: &mut Io<'_>, at: usize, from: Offset) -> Self {
+        let segment = &io.segments[at];
+        let entry = segment.memory().and_then(|index| {
+            let entries = index.offsets();
+            entries[..entries.partition_point(|entry| entry.offset(segment.base) <= from)].last()
+        });
+        let (position, chain) = match entry {
+            Some(entry) => (
+                entry.position,
+                Chain::ending(entry.offset(segment.base), io.is_compacted),
+            ),
+            None => (0, Chain::at(segment.base, io.is_compacted)),
+        };
+        let (file, path) = (io.storage.new_file(), segment.path(io.dir, FileKind::Log));
+        Self {
+            from,
+            segment: at,
+            position,
+            chain,
+            from_index: entry.is_some(),
+            requested: 0,
+            file,
+            op: io.submit(FileOp::Open {
+                file,
+                path,
+                create: false,
+            }),
+        }
+    }
+
+    pub(super) fn awaits(&self, id: OpId) -> bool {
+        self.op == id
+    }
+
+    pub(super) const fn file(&self) -> FileId {
+        self.file
+    }
+
+    /// Passes the batches of a chunk to `apply`. Returns true at the log end.
+    pub(super) fn on_completion(
+        &mut self,
+        io: &mut Io<'_>,
+        completion: Completion,
+        apply: impl FnMut(BatchHeader<'_>),
+    ) -> Result<bool, Failure> {
+        let (segment, dir) = (&io.segments[self.segment], io.dir);
+        let path = || segment.path(dir, FileKind::Log);
+        let needed = match completion.result {
+            Ok(OpResult::Data(chunk)) => self.walk(&chunk, segment.size, apply),
+            Ok(_) => Some(0),
+            Err(fault) => return Err(Failure::Fault(path(), fault)),
+        };
+        if needed.is_none() {
+            if !std::mem::take(&mut self.from_index) {
+                return Err(Failure::Corrupt(path(), u64::from(self.position)));
+            }
+            self.position = 0;
+            self.chain = Chain::at(segment.base, io.is_compacted);
+        }
+        let file = self.file;
+        if self.position < segment.size {
+            let len = CHUNK_BYTES
+                .max(needed.unwrap_or(0))
+                .min(segment.size - self.position);
+            self.requested = len;
+            self.op = io.submit(FileOp::Read {
+                file,
+                at: u64::from(self.position),
+                len,
+            });
+            return Ok(false);
+        }
+        io.storage.submit(Owner::NOBODY, FileOp::Close { file });
+        let next = (self.segment + 1..io.segments.len()).find(|at| io.segments[*at].size > 0);
+        if let Some(next) = next {
+            *self = Self::open(io, next, self.from);
+        }
+        Ok(next.is_none())
+    }
+
+    /// Returns the minimum size of the next read; `None` if there is no valid batch at `position`.
+    fn walk(
+        &mut self,
+        mut chunk: &[u8],
+        segment_size: u32,
+        mut apply: impl FnMut(BatchHeader<'_>),
+    ) -> Option<u32> {
+        let is_complete = u32::try_from(chunk.len()) == Ok(self.requested);
+        while self.position < segment_size {
+            let facts = match look(chunk, u64::from(segment_size - self.position)) {
+                Found::Batch(facts) => facts,
+                Found::Cut { need } => return is_complete.then_some(need),
+                Found::Bad => return None,
+            };
+            let header = BatchHeader::read(chunk).ok()?;
+            let (batch, rest) = chunk.split_at(header.total_size());
+            if !self.chain.accept(&facts) || !crc_fits(batch) {
+                return None;
+            }
+            if facts.last >= self.from {
+                apply(header);
+            }
+            self.from_index = false;
+            self.position += facts.size;
+            chunk = rest;
+        }
+        Some(0)
+    }
+}

@@ -1,0 +1,227 @@
+//! Writes and removes the producer files of a partition directory, one operation at a time.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::{
+    ids::Offset,
+    log::{
+        segment::{Segment, parse_name},
+        side_files::{Failure, Io, Written},
+    },
+    storage::{AtomicFile, Completion, DirEntry, FaultKind, FileId, FileOp, FilePath, OpId},
+};
+
+const SNAPSHOT: &str = ".snapshot";
+const MARKER: &str = ".producers";
+const TEMPORARY: &str = "producer-snapshot.tmp";
+
+pub(super) fn snapshot_path(dir: &FilePath, offset: Offset) -> FilePath {
+    dir.join(&format!("{offset:020}{SNAPSHOT}"))
+}
+
+#[derive(Debug)]
+enum Task {
+    Marker(Offset, AtomicFile),
+    Snapshot(Offset, AtomicFile),
+    Remove(Offset, OpId),
+    SyncDir(OpId),
+}
+
+/// The snapshots on disk, and the marker: an empty file whose name says that no batch below its offset has a producer id.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotStore {
+    /// No batch below this offset has a producer id; `None` if no batch has one.
+    first_offset: Option<Offset>,
+    /// The lowest marker on disk.
+    marker: Option<Offset>,
+    /// The disk was full; the marker is retried at the next checkpoint.
+    marker_failed: bool,
+    snapshots: BTreeSet<Offset>,
+    /// The next snapshot. It waits until the log is written up to its offset.
+    queued: Option<(Offset, Bytes)>,
+    to_remove: BTreeSet<Offset>,
+    needs_dir_sync: bool,
+    task: Option<Box<Task>>,
+}
+
+impl SnapshotStore {
+    pub(super) fn on_listing(&mut self, listing: &[DirEntry]) {
+        for (offset, suffix) in listing.iter().filter_map(|entry| parse_name(&entry.name)) {
+            if suffix == SNAPSHOT {
+                self.snapshots.insert(offset);
+            } else if suffix == MARKER {
+                self.note_batch(offset);
+            }
+        }
+        self.marker = self.first_offset;
+        if self.marker.is_none() && !self.snapshots.is_empty() {
+            self.note_batch(0);
+        }
+    }
+
+    /// Records that the batch at `offset` has a producer id.
+    pub(super) fn note_batch(&mut self, offset: Offset) {
+        self.first_offset = Some(self.first_offset.map_or(offset, |first| first.min(offset)));
+    }
+
+    pub(super) const fn first_offset(&self) -> Option<Offset> {
+        self.first_offset
+    }
+
+    /// Returns the offset of the first producer batch while its marker is not durable.
+    pub(super) fn unmarked(&self) -> Option<Offset> {
+        self.first_offset
+            .filter(|_| self.marker != self.first_offset)
+    }
+
+    pub(super) const fn retry_marker(&mut self) {
+        self.marker_failed = false;
+    }
+
+    pub(super) fn latest(&self) -> Option<Offset> {
+        self.snapshots.last().copied()
+    }
+
+    /// Queues a snapshot, replacing one that has not started.
+    pub(super) fn queue(&mut self, offset: Offset, content: Bytes) {
+        self.queued = Some((offset, content));
+    }
+
+    /// Drops the queued snapshot if it is past `end`, and returns whether it did.
+    pub(super) fn cancel_above(&mut self, end: Offset) -> bool {
+        self.queued.take_if(|(offset, _)| *offset > end).is_some()
+    }
+
+    /// Removes the snapshots that `is_stale` selects, including one that is being written.
+    pub(super) fn remove_if(&mut self, is_stale: impl Fn(Offset) -> bool) {
+        let all = self.snapshots.iter().copied().chain(self.writing());
+        self.to_remove
+            .extend(all.filter(|offset| is_stale(*offset)));
+        self.snapshots.retain(|offset| !is_stale(*offset));
+    }
+
+    /// Makes all removals durable. A snapshot that reappeared after a power loss could describe records that were replaced.
+    pub(super) const fn sync_removals(&mut self) {
+        self.needs_dir_sync = true;
+    }
+
+    /// Keeps the snapshots at segment boundaries and the two latest: a truncation often invalidates the last one.
+    pub(super) fn prune(&mut self, segments: &[Segment]) {
+        let first = segments.first().map_or(0, |segment| segment.base);
+        // The last snapshot of deleted segments stays until its successor is durable, and so do their files.
+        let first = first.min(self.latest().unwrap_or(0));
+        let recent = self.snapshots.iter().nth_back(1).copied().unwrap_or(0);
+        self.remove_if(|offset| {
+            let boundary = segments.binary_search_by_key(&offset, |segment| segment.base);
+            offset < first || (offset < recent && boundary.is_err())
+        });
+    }
+
+    fn writing(&self) -> Option<Offset> {
+        match self.task.as_deref() {
+            Some(Task::Snapshot(offset, _)) => Some(*offset),
+            _ => None,
+        }
+    }
+
+    /// Returns the offset of the latest snapshot that is not durable yet.
+    pub(super) fn pending(&self) -> Option<Offset> {
+        self.queued
+            .as_ref()
+            .map(|(offset, _)| *offset)
+            .max(self.writing())
+    }
+
+    pub(super) fn has_snapshots(&self) -> bool {
+        !self.snapshots.is_empty() || !self.to_remove.is_empty() || self.task.is_some()
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        self.task.is_none()
+    }
+
+    pub(super) fn awaits(&self, id: OpId) -> bool {
+        self.task.as_deref().is_some_and(|task| match task {
+            Task::Marker(_, file) | Task::Snapshot(_, file) => file.awaits(id),
+            Task::Remove(_, op) | Task::SyncDir(op) => *op == id,
+        })
+    }
+
+    /// Starts the next task unless one is running.
+    pub(super) fn poll(&mut self, io: &mut Io<'_>, written_end: Offset) {
+        if self.task.is_some() {
+            return;
+        }
+        let task = if let Some(offset) = self.unmarked().filter(|_| !self.marker_failed) {
+            let path = io.dir.join(&format!("{offset:020}{MARKER}"));
+            Task::Marker(
+                offset,
+                AtomicFile::start_first(io.storage, io.owner, path, Bytes::new()),
+            )
+        } else if let Some(offset) = self.to_remove.pop_last() {
+            let path = snapshot_path(io.dir, offset);
+            Task::Remove(offset, io.submit(FileOp::Remove { path }))
+        } else if std::mem::take(&mut self.needs_dir_sync) {
+            let (files, dirs) = (Vec::new(), vec![io.dir.clone()]);
+            Task::SyncDir(io.submit(FileOp::Sync { files, dirs }))
+        } else if let Some((offset, content)) =
+            self.queued.take_if(|(offset, _)| *offset <= written_end)
+        {
+            let (path, temporary) = (snapshot_path(io.dir, offset), io.dir.join(TEMPORARY));
+            Task::Snapshot(
+                offset,
+                AtomicFile::start_under(io.storage, io.owner, path, temporary, content),
+            )
+        } else {
+            return;
+        };
+        self.task = Some(Box::new(task));
+    }
+
+    pub(super) fn on_completion(
+        &mut self,
+        io: &mut Io<'_>,
+        completion: Completion,
+    ) -> Result<(), Failure> {
+        let mut task = self.task.take().expect("the completion was awaited");
+        match &mut *task {
+            Task::Marker(offset, file) => match io.advance(file, completion)? {
+                Written::Pending => self.task = Some(task),
+                Written::Durable => self.marker = Some(*offset),
+                Written::NoSpace => self.marker_failed = true,
+            },
+            Task::Snapshot(offset, file) => match io.advance(file, completion)? {
+                Written::Pending => self.task = Some(task),
+                Written::Durable if !self.to_remove.contains(offset) => {
+                    self.snapshots.insert(*offset);
+                    self.prune(io.segments);
+                }
+                // A skipped snapshot costs a longer replay.
+                Written::Durable | Written::NoSpace => {}
+            },
+            Task::Remove(offset, _) => {
+                if let Err(fault) = completion.result
+                    && fault.kind != FaultKind::NotFound
+                {
+                    return Err(Failure::Fault(snapshot_path(io.dir, *offset), fault));
+                }
+            }
+            Task::SyncDir(_) => {
+                completion
+                    .result
+                    .map_err(|fault| Failure::Sync(io.dir.clone(), fault))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Abandons the running task and returns its open file.
+    pub(super) fn abandon(&mut self) -> Option<FileId> {
+        match *self.task.take()? {
+            Task::Marker(_, file) | Task::Snapshot(_, file) => file.open_file(),
+            Task::Remove(..) | Task::SyncDir(_) => None,
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Sequence rules and the snapshot format.
+
+use bytes::Bytes;
+
+use super::{
+    PRODUCERS_MAX, ProducerTable, SequenceError, Sequenced, apply, snapshot, table::CachedBatch,
+};
+use crate::{
+    batch::{BatchBuilder, BatchHeader, Compression, NewRecord, ProducerState},
+    planted::PlantedSet,
+};
+
+/// Builds a batch of `count` records with timestamp 1000.
+pub(crate) fn sequenced_batch(
+    producer_id: i64,
+    producer_epoch: i16,
+    base_sequence: i32,
+    count: i32,
+) -> Bytes {
+    let mut builder = BatchBuilder::new(Compression::None).producer(ProducerState {
+        producer_id,
+        producer_epoch,
+        base_sequence,
+    });
+    let record = NewRecord {
+        timestamp: 1_000,
+        value: Some(b"value"),
+        ..NewRecord::default()
+    };
+    for _ in 0..count {
+        builder.append(&record).unwrap();
+    }
+    builder.build().unwrap()
+}
+
+#[derive(Default)]
+struct Leader {
+    table: ProducerTable,
+    end: i64,
+    now_ms: i64,
+}
+
+impl Leader {
+    fn produce(&mut self, epoch: i16, sequence: i32, count: i32) -> Result<i64, SequenceError> {
+        let mut batch = sequenced_batch(7, epoch, sequence, count).to_vec();
+        batch[..8].copy_from_slice(&self.end.to_be_bytes());
+        let header = BatchHeader::read(&batch).unwrap();
+        if let Sequenced::Duplicate(original) = self.table.check(header, PlantedSet::NONE)? {
+            return Ok(original.base_offset());
+        }
+        apply(&mut self.table, header, self.now_ms);
+        self.end += i64::from(count);
+        Ok(header.base_offset())
+    }
+}
+
+fn out_of_order(sequence: i32, expected: i32) -> Result<i64, SequenceError> {
+    Err(SequenceError::OutOfOrder { sequence, expected })
+}
+
+#[test]
+fn only_exact_retries_of_the_last_five_batches_are_duplicates() {
+    let mut leader = Leader::default();
+    for sequence in [0, 2, 4, 6, 8, 10, 2, 10, 4, 8, 6] {
+        assert_eq!(leader.produce(0, sequence, 2), Ok(sequence.into()));
+    }
+    assert_eq!(leader.produce(0, 0, 2), out_of_order(0, 12));
+    assert_eq!(leader.produce(0, 10, 1), out_of_order(10, 12));
+    assert_eq!(leader.produce(0, 11, 1), out_of_order(11, 12));
+    assert_eq!(leader.end, 12);
+}
+
+#[test]
+fn new_epoch_starts_at_zero_and_fences_the_old_one() {
+    let mut leader = Leader::default();
+    assert_eq!(leader.produce(0, 0, 1), Ok(0));
+    assert_eq!(leader.produce(1, 1, 1), out_of_order(1, 0));
+    assert_eq!(leader.produce(1, 0, 1), Ok(1));
+    assert_eq!(leader.produce(1, 0, 1), Ok(1));
+    assert_eq!(
+        leader.produce(0, 0, 1),
+        Err(SequenceError::StaleEpoch {
+            epoch: 0,
+            current: 1
+        })
+    );
+}
+
+#[test]
+fn expiry_counts_from_the_append_even_across_a_snapshot() {
+    let mut leader = Leader {
+        now_ms: 900_000,
+        ..Leader::default()
+    };
+    leader.produce(0, 0, 1).unwrap();
+    leader.table = snapshot::decode(&snapshot::encode(&leader.table), 1).unwrap();
+    leader.table.expire(899_999);
+    assert_eq!(leader.produce(0, 9, 1), out_of_order(9, 1));
+    leader.table.expire(900_000);
+    assert_eq!(leader.produce(0, 9, 1), Ok(1));
+}
+
+#[test]
+fn full_table_evicts_the_least_recently_active_producers() {
+    let mut table = ProducerTable::default();
+    let max = i64::try_from(PRODUCERS_MAX).unwrap();
+    for (id, last_offset) in (0..max).chain([0, max]).zip(0..) {
+        assert_eq!(table.evict(), 0);
+        table.push(
+            id,
+            0,
+            CachedBatch {
+                last_offset,
+                ..CachedBatch::default()
+            },
+            0,
+        );
+    }
+    assert_eq!(table.evict(), PRODUCERS_MAX / 10);
+    assert!(
+        table
+            .iter()
+            .map(|(id, _)| id)
+            .eq([0].into_iter().chain(max / 10 + 1..=max))
+    );
+}
+
+#[test]
+fn corrupt_snapshots_are_detected() {
+    let mut leader = Leader {
+        now_ms: 1_000,
+        ..Leader::default()
+    };
+    for sequence in 0..7 {
+        leader.produce(3, sequence, 1).unwrap();
+    }
+    let file = snapshot::encode(&leader.table);
+    assert_eq!(snapshot::decode(&file, 7), Some(leader.table));
+    assert_eq!(snapshot::decode(&file, 6), None);
+    for at in 0..file.len() {
+        let mut flipped = file.to_vec();
+        flipped[at] ^= 0x10;
+        assert_eq!(snapshot::decode(&flipped, 7), None);
+        assert_eq!(snapshot::decode(&file[..at], 7), None);
+    }
+}
