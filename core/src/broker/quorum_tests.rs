@@ -70,8 +70,8 @@ fn what_clients_ask_of_the_controller_holds_up_no_heartbeat() {
     lanes.sort_unstable();
     assert_eq!(
         lanes,
-        [[false, false], [true, true], [true, true]],
-        "but the controller, each has two connections"
+        [[true, false], [true, true], [true, true]],
+        "the controller has only the connection of its bootstrap probe; each other node has two"
     );
 }
 

@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Operations on a topic that a client may do without an authorizer: all that Kafka knows for topics (KIP-430).
-const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
+pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 /// Likewise for the cluster.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 /// "Not asked for".

@@ -25,6 +25,7 @@ use crate::{
 
 mod admin;
 mod alter_configs;
+mod config_resources;
 mod connection;
 mod delete_records;
 mod describe;
@@ -32,6 +33,7 @@ mod describe_producers;
 mod fetch;
 mod leader_epoch;
 mod list_offsets;
+mod log_dirs;
 mod metadata;
 mod opening;
 mod produce;
@@ -40,6 +42,7 @@ mod quorum;
 mod reply;
 mod services;
 mod session_ids;
+mod topic_partitions;
 
 use self::{
     fetch::News,
@@ -225,6 +228,15 @@ impl Frontend {
             }
             RequestBody::DescribeCluster(request) => {
                 describe::cluster(self, services, call, &request);
+            }
+            RequestBody::DescribeLogDirs(request) => {
+                log_dirs::execute(self, services, call, &request);
+            }
+            RequestBody::DescribeTopicPartitions(request) => {
+                topic_partitions::execute(self, services, call, &request);
+            }
+            RequestBody::ListConfigResources(request) => {
+                config_resources::execute(self, services, call, &request);
             }
             RequestBody::DescribeConfigs(request) => {
                 describe::configs(self, services, call, &request);

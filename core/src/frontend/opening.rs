@@ -111,6 +111,11 @@ fn named_slots(
                 }
             }
         }
+        RequestBody::DescribeLogDirs(request) => {
+            for slot in super::log_dirs::slots(services.partitions, request) {
+                found(services, slot);
+            }
+        }
         RequestBody::ListOffsets(request) => {
             for topic in &request.topics {
                 let name = TopicRef::Name(topic.name.as_str());

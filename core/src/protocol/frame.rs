@@ -25,8 +25,7 @@ pub struct FrameLimits {
     pub request_max: usize,
     /// The largest frame before authentication (`sasl.server.max.receive.size`).
     pub unauthenticated_max: usize,
-    /// The largest first frame without authentication; clients that do not negotiate versions may
-    /// start with a Produce of their `max.request.size`.
+    /// The largest first frame without authentication. Clients that do not negotiate versions may start with a Produce of any size.
     pub first_max: usize,
     /// The largest frame of an API that carries no records.
     pub control_max: usize,
@@ -37,7 +36,7 @@ impl Default for FrameLimits {
         Self {
             request_max: 100 << 20,
             unauthenticated_max: 512 << 10,
-            first_max: 2 << 20,
+            first_max: 100 << 20,
             control_max: 16 << 20,
         }
     }

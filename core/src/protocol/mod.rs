@@ -5,8 +5,8 @@
 //!
 //! - the table of served and advertised versions ([`ApiKey`], [`advertised`]);
 //! - checked decoding ([`decode_request`]): element counts, tag counts and memory are bounded
-//!   before anything is allocated, null is refused where the schema forbids it, and no byte may be
-//!   left over; a fault names API, version and field, and says what to do ([`DecodeError::action`]);
+//!   before anything is allocated and null is rejected where the schema forbids it;
+//!   a fault names API, version and field, and says what to do ([`DecodeError::action`]);
 //! - own codecs for the hot messages: [`ProduceRequest`] and [`FetchRequest`] are read with records
 //!   as slices of the frame and without an allocation for one partition of one topic;
 //!   [`ProduceResponse`] is written with one allocation; [`FetchResponse`] is written as a head with
@@ -17,13 +17,12 @@
 //!
 //! Message structs are in [`messages`], errors as values in [`ErrorCode`].
 //!
-//! A request is refused wherever Kafka 4.3 refuses it, and in these cases that Kafka lets pass and
-//! no client produces: bytes after the last field, text that is not UTF-8 (but for the client id),
-//! tags that do not ascend, a known tag whose size is not that of its content, and counts over the
-//! limits that Kafka has from 4.4 on.
+//! A request is accepted wherever Kafka 4.3 accepts it, within [`DecodeLimits`]. That includes bytes after the last field, text that
+//! is not UTF-8, tags in any order, and a known tag whose size is not that of its content.
 
 mod api;
 mod call;
+mod canonical;
 mod client;
 pub mod consumer;
 mod endpoint;

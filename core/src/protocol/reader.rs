@@ -24,15 +24,16 @@ pub(super) type Read<T> = Result<T, FieldFault>;
 ///
 /// Every array and every section of tagged fields is charged to a budget before it is read, so what
 /// a message can make the process allocate is bounded whatever its bytes claim.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Reader<'a> {
     frame: &'a Bytes,
-    /// What is left to read; ends before the frame does while a tagged field is read.
+    /// What is left to read.
     rest: &'a [u8],
     flexible: bool,
     elements_max: u64,
     tags_max: u64,
     memory_left: u64,
+    is_irregular: bool,
 }
 
 /// What one tagged field costs in the wire crate's structs: it is kept twice while it is decoded.
@@ -52,12 +53,23 @@ impl<'a> Reader<'a> {
             elements_max: limits.elements_max,
             tags_max: limits.tags_max,
             memory_left: limits.memory_max,
+            is_irregular: false,
         }
     }
 
-    /// The position of the next byte, outside of tagged fields.
+    /// The position of the next byte.
     pub(super) const fn position(&self) -> usize {
         self.frame.len() - self.rest.len()
+    }
+
+    /// Whether strings and arrays have compact lengths, and structs have tagged fields.
+    pub(super) const fn is_flexible(&self) -> bool {
+        self.flexible
+    }
+
+    /// Whether anything read so far is accepted by Kafka but not by the wire crate.
+    pub(super) const fn is_irregular(&self) -> bool {
+        self.is_irregular
     }
 
     /// Bytes left.
@@ -137,16 +149,24 @@ impl<'a> Reader<'a> {
             let [byte] = self.fixed(field)?;
             value |= u32::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
+                self.is_irregular |= shift == 28 && byte > 0x0f;
                 return Ok(value);
             }
         }
         Err(FieldFault::new(field, Fault::Varint))
     }
 
+    /// Reads a compact length. Kafka computes it as a signed integer, and any negative one is null.
+    fn compact_length(&mut self, field: &'static str) -> Read<Option<u32>> {
+        let length = self.varint(field)?.cast_signed().wrapping_sub(1);
+        self.is_irregular |= length < -1;
+        Ok(u32::try_from(length).ok())
+    }
+
     /// Reads a length, `None` for null: compact, or of four bytes.
     fn length(&mut self, field: &'static str) -> Read<Option<u32>> {
         if self.flexible {
-            return Ok(self.varint(field)?.checked_sub(1));
+            return self.compact_length(field);
         }
         self.i32(field).map(|length| u32::try_from(length).ok())
     }
@@ -154,7 +174,7 @@ impl<'a> Reader<'a> {
     /// Reads the bytes of a nullable string, with its length checked.
     fn text(&mut self, field: &'static str) -> Read<Option<&'a [u8]>> {
         let length = if self.flexible {
-            self.varint(field)?.checked_sub(1)
+            self.compact_length(field)?
         } else {
             u32::try_from(self.i16(field)?).ok()
         };
@@ -173,8 +193,21 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         KafkaString::new(self.frame.slice_ref(text))
+            .or_else(|_| self.lossy(field, text))
             .map(Some)
-            .map_err(|_| FieldFault::new(field, Fault::Utf8))
+    }
+
+    /// Replaces invalid UTF-8 with U+FFFD, as Kafka does.
+    #[cold]
+    fn lossy(&mut self, field: &'static str, text: &[u8]) -> Read<KafkaString> {
+        self.is_irregular = true;
+        let text = String::from_utf8_lossy(text).into_owned();
+        // No response or record could carry a longer string.
+        if text.len() > STRING_BYTES_MAX as usize {
+            return Err(FieldFault::new(field, Fault::Utf8));
+        }
+        self.charge(field, text.capacity() as u64)?;
+        Ok(text.into())
     }
 
     /// Reads a string that is not null.
@@ -188,9 +221,8 @@ impl<'a> Reader<'a> {
         match self.text(field)? {
             None if nullable => Ok(()),
             None => Err(FieldFault::new(field, Fault::Null)),
-            Some(text) => std::str::from_utf8(text)
-                .map(|_| ())
-                .map_err(|_| FieldFault::new(field, Fault::Utf8)),
+            Some(text) if std::str::from_utf8(text).is_ok() => Ok(()),
+            Some(text) => self.lossy(field, text).map(drop),
         }
     }
 
@@ -278,7 +310,9 @@ impl<'a> Reader<'a> {
         if !self.flexible {
             return Ok(());
         }
-        let count = self.varint(FIELD)?;
+        let count = self.varint(FIELD)?.cast_signed();
+        self.is_irregular |= count < 0;
+        let count = count.max(0).cast_unsigned();
         let wide = u64::from(count);
         if wide > self.tags_max {
             let fault = Fault::Tags {
@@ -291,17 +325,16 @@ impl<'a> Reader<'a> {
         let mut last = None;
         for _ in 0..count {
             let tag = self.varint(FIELD)?;
-            if last.is_some_and(|last| tag <= last) {
-                return Err(FieldFault::new(FIELD, Fault::TagOrder(tag)));
-            }
+            self.is_irregular |= last.is_some_and(|last| tag <= last);
             last = Some(tag);
             let size = self.varint(FIELD)? as usize;
-            let content = self.take(FIELD, size)?;
-            let after = std::mem::replace(&mut self.rest, content);
-            if known(self, tag)? && !self.rest.is_empty() {
-                return Err(FieldFault::new(FIELD, Fault::TagSize(tag)));
+            let start = self.position();
+            if known(self, tag)? {
+                // Kafka ignores the declared size of a known tag.
+                self.is_irregular |= self.position() - start != size;
+            } else {
+                self.skip(FIELD, size)?;
             }
-            self.rest = after;
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::{
-    Fault,
+    Fault, canonical,
     reader::{FieldFault, Read, Reader},
 };
 
@@ -118,9 +118,13 @@ impl Schema {
         version: i16,
         read: fn(&mut Bytes, i16) -> kacrab_protocol::Result<T>,
     ) -> Read<T> {
-        let from = reader.position();
+        let mut start = reader.clone();
         check_struct(self.fields, reader, version)?;
-        let mut bytes = reader.read_since(from);
+        let mut bytes = if reader.is_irregular() {
+            canonical::rewrite(self.fields, &mut start, version)?
+        } else {
+            reader.read_since(start.position())
+        };
         match read(&mut bytes, version) {
             Ok(message) if bytes.is_empty() => Ok(message),
             _ => Err(FieldFault::new("message", Fault::Codec)),
@@ -138,12 +142,15 @@ fn check_struct(fields: &[Field], reader: &mut Reader<'_>, version: i16) -> Read
         let known = |field: &&Field| field.is_in(version) && field.tag == Some(tag);
         match fields.iter().find(known) {
             Some(field) => check_field(field, reader, version).map(|()| true),
+            None if fields.iter().any(|field| field.tag == Some(tag)) => {
+                Err(FieldFault::new("tagged fields", Fault::TagVersion(tag)))
+            }
             None => Ok(false),
         }
     })
 }
 
-fn check_field(field: &Field, reader: &mut Reader<'_>, version: i16) -> Read<()> {
+pub(super) fn check_field(field: &Field, reader: &mut Reader<'_>, version: i16) -> Read<()> {
     let name = field.name;
     let nullable = field.is_nullable_in(version);
     match field.kind {

@@ -257,6 +257,15 @@ fn properties(settings: &StaticConfig) -> BTreeMap<String, String> {
     if let Some(name) = properties.get_mut("inter.broker.listener.name") {
         *name = name.trim().to_ascii_uppercase();
     }
+    // DescribeLogDirs reports an absolute path, and the core does not know the working directory.
+    for name in ["log.dirs", "log.dir"] {
+        if let Some(text) = properties.get_mut(name)
+            && let Some(dir) = { items(text).next().map(PathBuf::from) }
+            && dir.is_relative()
+        {
+            *text = absolute(&dir).display().to_string();
+        }
+    }
     properties
 }
 
@@ -343,13 +352,10 @@ fn limits(settings: &StaticConfig) -> Limits {
     let count = |value: i64| usize::try_from(value).unwrap_or(usize::MAX);
     let defaults = Limits::default();
     let request_max = count(values.socket_request_max_bytes.into());
-    // The first request of a connection may be a produce request, when a client was told the broker's version.
-    let message_bytes_max = count(layers.broker_number("message.max.bytes").unwrap_or(0));
-    let first = message_bytes_max.saturating_add(REQUEST_BYTES_BESIDE_RECORDS);
     Limits {
         frames: FrameLimits {
             request_max,
-            first_max: first.max(defaults.frames.first_max).min(request_max),
+            first_max: request_max,
             ..defaults.frames
         },
         connections_max: count(values.max_connections.into()),
@@ -369,9 +375,6 @@ fn limits(settings: &StaticConfig) -> Limits {
 
 /// Kafka's default of `log.dir`.
 const LOG_DIR: &str = "/tmp/kafka-logs";
-
-/// Room for names and headers around the largest batch.
-const REQUEST_BYTES_BESIDE_RECORDS: usize = 64 * 1024;
 
 #[cfg(test)]
 mod tests;

@@ -241,7 +241,7 @@ fn limits_follow_kafkas_settings() {
     .unwrap();
     let limits = config.limits;
     assert_eq!(limits.frames.request_max, 5_000_000);
-    assert_eq!(limits.frames.first_max, 3_000_000 + 64 * 1024);
+    assert_eq!(limits.frames.first_max, 5_000_000);
     assert_eq!(limits.connections_max, 7);
     assert_eq!(limits.connections_per_address_max, 3);
     assert_eq!(limits.idle_max, Some(Duration::from_secs(1)));

@@ -29,7 +29,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("max.connections.per.ip", Int, Some("2147483647"), AtLeast(0), ClusterWide, "The most connections accepted from one address."),
     known("max.connections.per.ip.overrides", String, Some(""), Any, ClusterWide),
     key("max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0), ReadOnly, "The most incremental fetch sessions kept."),
-    key("max.request.partition.size.limit", Int, Some("2000"), AtLeast(1), ReadOnly, "Maximum partitions in one page of a paginated response.").without_effect(),
+    key("max.request.partition.size.limit", Int, Some("2000"), AtLeast(1), ReadOnly, "The maximum number of partitions in a DescribeTopicPartitions response."),
     known("num.io.threads", Int, Some("8"), AtLeast(1), ClusterWide),
     known("num.network.threads", Int, Some("3"), AtLeast(1), ClusterWide),
     key("queued.max.request.bytes", Long, Some("-1"), Any, ReadOnly, "Bytes of requests that have arrived in part, over all connections, before reading stops; -1 for 128 MiB."),

@@ -173,7 +173,7 @@ fn records_that_do_not_fit_are_refused_and_change_nothing() {
         .into(),
         FeatureLevelV1 {
             name: METADATA_VERSION.into(),
-            level: 2,
+            level: METADATA_VERSION_MAX + 1,
         }
         .into(),
         ConfigV1 {

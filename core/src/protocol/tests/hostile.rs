@@ -7,6 +7,8 @@ use crate::protocol::{
     ApiKey, DecodeError, DecodeLimits, Fault, FaultAction, Listener, RequestBody, decode_request,
     decode_response,
     messages::{FetchRequestData, MetadataRequestData, ProduceRequestData},
+    request::SCHEMAS,
+    schema::{Field, Kind},
 };
 
 fn served() -> impl Iterator<Item = (ApiKey, i16)> {
@@ -88,12 +90,37 @@ fn cut_frames_are_refused_and_flipped_ones_never_panic() {
     }
 }
 
+/// Writes zeros and empty strings up to the first array or byte string, and returns that field.
+fn up_to_first_array<'a>(
+    frame: &mut BytesMut,
+    fields: &'a [Field],
+    api: ApiKey,
+    version: i16,
+) -> Option<&'a Field> {
+    for field in fields
+        .iter()
+        .filter(|field| field.is_in(version) && field.tag.is_none())
+    {
+        match field.kind {
+            Kind::String if api.is_flexible(version) => frame.put_u8(1),
+            Kind::Int8 => frame.put_i8(0),
+            Kind::Int16 | Kind::String => frame.put_i16(0),
+            Kind::Int32 => frame.put_i32(0),
+            Kind::Int64 => frame.put_i64(0),
+            Kind::Uuid => frame.put_u128(0),
+            _ => return Some(field),
+        }
+    }
+    None
+}
+
 #[test]
 fn two_billion_elements_in_twelve_bytes_are_refused() {
     for (api, version) in served() {
         let limits = DecodeLimits::new(super::listener_of(api));
         for claim in [i32::MAX, i32::MIN, 1_000_001, 1_000_000, 13] {
             let mut frame = header(api, version);
+            let mut nullable = false;
             match api {
                 ApiKey::Produce => {
                     frame.put_slice(if version >= 9 { b"\0" } else { b"\xff\xff" });
@@ -104,26 +131,14 @@ fn two_billion_elements_in_twelve_bytes_are_refused() {
                     frame.put_slice(if version <= 14 { &[0; 4] } else { &[] });
                     frame.put_slice(if version >= 7 { &[0; 8] } else { &[] });
                 }
-                ApiKey::ListOffsets => frame.put_slice(&[0; 5][..if version >= 2 { 5 } else { 4 }]),
-                ApiKey::OffsetForLeaderEpoch => {
-                    frame.put_slice(if version >= 3 { &[0; 4] } else { &[] });
+                _ => {
+                    let (_, schema) = SCHEMAS.iter().find(|(known, _)| *known == api).unwrap();
+                    let Some(array) = up_to_first_array(&mut frame, schema.fields, api, version)
+                    else {
+                        continue;
+                    };
+                    nullable = array.is_nullable_in(version);
                 }
-                ApiKey::ElectLeaders => {
-                    frame.put_slice(if version >= 1 { &[0] } else { &[] });
-                }
-                // The cluster id is null.
-                ApiKey::Vote => frame.put_slice(&[0; 5][..if version >= 1 { 5 } else { 1 }]),
-                ApiKey::BeginQuorumEpoch if version >= 1 => frame.put_slice(&[0; 5]),
-                ApiKey::EndQuorumEpoch if version >= 1 => frame.put_slice(&[0]),
-                ApiKey::BeginQuorumEpoch | ApiKey::EndQuorumEpoch => frame.put_slice(&[0xff; 2]),
-                ApiKey::FetchSnapshot => frame.put_slice(&[0; 8]),
-                ApiKey::AlterPartition => frame.put_slice(&[0; 12]),
-                // An empty cluster id is one byte that says 1.
-                ApiKey::BrokerRegistration => {
-                    frame.put_slice(&[0, 0, 0, 0, 1]);
-                    frame.put_slice(&[0; 16]);
-                }
-                _ => {}
             }
             if api.is_flexible(version) {
                 varint(
@@ -135,16 +150,8 @@ fn two_billion_elements_in_twelve_bytes_are_refused() {
             }
             frame.put_slice(&[0; 12]);
             let error = decode_request(&frame.freeze(), &limits);
-            let trusting = matches!(
-                api,
-                ApiKey::ApiVersions | ApiKey::DescribeCluster | ApiKey::BrokerHeartbeat
-            );
-            let nullable = matches!(api, ApiKey::Metadata | ApiKey::ElectLeaders);
             let null_is_fine = nullable && claim == i32::MIN;
-            assert!(
-                error.is_err() || trusting || null_is_fine,
-                "{api} {version} {claim}"
-            );
+            assert!(error.is_err() || null_is_fine, "{api} {version} {claim}");
         }
     }
 }
@@ -229,16 +236,6 @@ fn faults_name_api_version_and_field() {
     assert_eq!(
         error.to_string(),
         "CreateTopics version 5: Name must not be null"
-    );
-    let frame = [
-        &header(ApiKey::Metadata, 4)[..],
-        &[0xff, 0xff, 0xff, 0xff, 1, 0, 0],
-    ]
-    .concat();
-    let error = decode(&frame.into()).unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "Metadata version 4: message is followed by 2 more bytes"
     );
 }
 

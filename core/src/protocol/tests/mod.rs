@@ -6,6 +6,7 @@ mod golden_responses;
 mod hostile;
 mod hot_requests;
 mod hot_responses;
+mod lenient;
 mod responses;
 mod schema_requests;
 

@@ -137,6 +137,46 @@ fn answers_of_the_quorum_fit_every_version() {
 }
 
 #[test]
+fn group_responses_are_folded_into_older_versions() {
+    use crate::protocol::messages::{
+        DescribeGroupsRequestData, JoinGroupRequestData, LeaveGroupRequestData,
+        OffsetFetchRequestData, describe_groups_response::*, join_group_response::*,
+        leave_group_response::*, offset_fetch_response::*,
+    };
+    let partition = OffsetFetchResponsePartitions::default().with_committed_offset(7);
+    let topic = OffsetFetchResponseTopics::default().with_partitions(vec![partition]);
+    let group = OffsetFetchResponseGroup::default()
+        .with_topics(vec![topic])
+        .with_error_code(16);
+    let read = every_version::<OffsetFetchRequestData>(
+        OffsetFetchResponseData::default().with_groups(vec![group]),
+    );
+    assert_eq!(read[0].topics[0].partitions[0].error_code, 16);
+    assert_eq!(read[6].topics[0].partitions[0].committed_offset, 7);
+    assert_eq!((read[6].error_code, read[7].groups[0].error_code), (16, 16));
+
+    let members = vec![MemberResponse::default().with_error_code(25)];
+    let read = every_version::<LeaveGroupRequestData>(
+        LeaveGroupResponseData::default().with_members(members),
+    );
+    assert_eq!((read[2].error_code, read[3].error_code), (25, 0));
+
+    let read = every_version::<JoinGroupRequestData>(
+        JoinGroupResponseData::default()
+            .with_protocol_name(None)
+            .with_skip_assignment(true),
+    );
+    assert!(read[6].protocol_name.is_some() && read[7].protocol_name.is_none());
+
+    let group = DescribedGroup::default()
+        .with_authorized_operations(8)
+        .with_error_message(Some("why".to_owned().into()));
+    every_version::<DescribeGroupsRequestData>(
+        DescribeGroupsResponseData::default().with_groups(vec![group]),
+    );
+}
+
+#[test]
 fn a_feature_that_starts_at_zero_is_left_out_before_version_4() {
     let feature = |min| {
         let name = "transaction.version".to_owned().into();

@@ -203,7 +203,7 @@ fn requests_by_the_schemas_are_what_the_wire_crate_reads_and_writes() {
 }
 
 #[test]
-fn every_byte_cut_off_or_added_is_noticed() {
+fn truncated_request_is_rejected_and_trailing_bytes_are_ignored() {
     for &(api, _) in SCHEMAS {
         let versions = api.spec().served;
         for version in versions.min..=versions.max {
@@ -216,8 +216,9 @@ fn every_byte_cut_off_or_added_is_noticed() {
                 );
             }
             let longer: Bytes = [&frame[..], &[0]].concat().into();
-            assert!(
-                decode(&longer).is_err(),
+            assert_eq!(
+                decode(&longer).unwrap(),
+                decode(&frame).unwrap(),
                 "{api} version {version} with a byte too many"
             );
         }

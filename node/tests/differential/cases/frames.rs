@@ -68,6 +68,12 @@ fn sizes(cases: &mut Cases<'_>) {
             run.bytes("bytes", &bytes)
         });
     }
+    cases.one("Produce", 3, "first_frame_may_be_large", |run| {
+        let mut frame = run.frame("Produce", 3, &json!({ "acks": 1 }));
+        frame.resize(20 << 20, 0);
+        run.reconnect();
+        run.raw_as("Produce", 3, "frame", &frame);
+    });
     cases.one("Metadata", 1, "frame_may_come_in_pieces", |run| {
         let frame = framed(&run.frame("Metadata", 1, &json!({ "topics": [] })));
         for (index, byte) in frame.iter().enumerate().take(frame.len() - 1) {
@@ -193,6 +199,24 @@ fn bodies(cases: &mut Cases<'_>) {
         (
             "array_longer_than_the_frame",
             vec![0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0, 0, 0, 2, 0, 1, b'a'],
+        ),
+        (
+            "descending_tags",
+            vec![
+                0, 3, 0, 9, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 0, 2, 9, 0, 5, 0,
+            ],
+        ),
+        (
+            "repeated_tag",
+            vec![
+                0, 3, 0, 9, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 0, 2, 5, 0, 5, 0,
+            ],
+        ),
+        (
+            "negative_tag_count",
+            vec![
+                0, 3, 0, 9, 0, 0, 0, 1, 0xff, 0xff, 0, 1, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f,
+            ],
         ),
         ("null_where_none_is_allowed", topics_one(&[0xff, 0xff])),
         (

@@ -16,14 +16,17 @@ mod describe_cluster;
 mod describe_configs;
 mod describe_quorum;
 mod elect_leaders;
+mod features;
 mod fetch;
 mod fetch_sessions;
 mod frames;
 mod list_offsets;
+mod listings;
 mod metadata;
 mod produce;
 mod produce_batches;
 mod produce_limits;
+mod replace_configs;
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
@@ -90,6 +93,9 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     create_partitions::add(&mut cases);
     describe_configs::add(&mut cases);
     alter_configs::add(&mut cases);
+    replace_configs::add(&mut cases);
+    listings::add(&mut cases);
+    features::add(&mut cases);
     produce::add(&mut cases);
     produce_batches::add(&mut cases);
     produce_limits::add(&mut cases);
@@ -171,6 +177,8 @@ impl Cases<'_> {
 const TOPIC: i8 = 2;
 /// The resource type of a broker's configs.
 const BROKER: i8 = 4;
+/// The resource type of a group's configs.
+const GROUP: i8 = 32;
 /// An id that no topic has.
 const UNKNOWN_ID: &str = "11111111-2222-4333-8444-555555555555";
 /// The id that means none.

@@ -4,6 +4,7 @@ mod alter_partition;
 mod brokers;
 mod configs;
 mod elections;
+mod features;
 mod topics;
 
 use rand::SeedableRng;

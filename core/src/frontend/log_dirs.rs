@@ -1,0 +1,73 @@
+//! DescribeLogDirs: the size of each replica on this broker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Frontend, Services, metadata::text};
+use crate::{
+    protocol::messages::{
+        DescribeLogDirsRequestData, DescribeLogDirsResponseData,
+        describe_log_dirs_response::{
+            DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+        },
+    },
+    replication::{Partitions, SlotId},
+};
+
+/// Returns the local replicas that a request names; null names all.
+pub(super) fn slots(
+    partitions: &Partitions,
+    request: &DescribeLogDirsRequestData,
+) -> BTreeSet<SlotId> {
+    let Some(topics) = &request.topics else {
+        return partitions.iter().map(|(slot, _)| slot).collect();
+    };
+    topics
+        .iter()
+        .flat_map(|topic| {
+            let indexes = topic.partitions.iter();
+            indexes.filter_map(|index| partitions.slot(topic.topic.as_str(), *index))
+        })
+        .collect()
+}
+
+/// Responds once the logs are open. Offline replicas are left out, and the volume's size is reported as unknown.
+pub(super) fn execute(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    request: &DescribeLogDirsRequestData,
+) {
+    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let replicas = slots(services.partitions, request)
+        .into_iter()
+        .filter_map(|slot| services.partitions.get(slot));
+    for replica in replicas.filter(|replica| replica.log().is_open()) {
+        let (name, log) = (replica.name(), replica.log());
+        let partition = DescribeLogDirsPartition::default()
+            .with_partition_index(name.partition)
+            .with_partition_size(log.size_bytes().cast_signed())
+            .with_offset_lag((replica.high_watermark() - log.end()).max(0));
+        topics
+            .entry(name.topic.as_str())
+            .or_default()
+            .push(partition);
+    }
+    let topics = topics.into_iter().map(|(name, partitions)| {
+        DescribeLogDirsTopic::default()
+            .with_name(text(name))
+            .with_partitions(partitions)
+    });
+    let layers = services.cluster.layers();
+    let path = ["log.dirs", "log.dir"]
+        .iter()
+        .find_map(|name| layers.broker_value(name).text)
+        .unwrap_or_default();
+    let result = DescribeLogDirsResult::default()
+        .with_log_dir(path.into())
+        .with_topics(topics.collect());
+    frontend.answer(
+        services,
+        call,
+        DescribeLogDirsResponseData::default().with_results(vec![result]),
+    );
+}
