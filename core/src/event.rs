@@ -264,6 +264,42 @@ pub enum Event {
         /// Why, in words for the log.
         reason: String,
     },
+    /// A group started a rebalance.
+    GroupRebalanceStarted {
+        /// The group id.
+        group: String,
+        /// The generation or group epoch that the rebalance leads to.
+        epoch: i32,
+        /// The cause.
+        reason: &'static str,
+        /// The member that caused it, if any.
+        member: Option<String>,
+    },
+    /// A group has a new assignment.
+    GroupAssigned {
+        /// The group id.
+        group: String,
+        /// The generation or group epoch.
+        epoch: i32,
+        /// The number of members.
+        members: usize,
+        /// The classic protocol or the server-side assignor.
+        assignor: String,
+    },
+    /// Committed offsets passed their retention time and were deleted.
+    GroupOffsetsExpired {
+        /// The group id.
+        group: String,
+        /// The number of offsets.
+        offsets: usize,
+    },
+    /// A group request failed for a reason that its error code does not explain.
+    GroupWarning {
+        /// The group id.
+        group: String,
+        /// The reason, with client input escaped.
+        message: String,
+    },
     /// A clean shutdown was marked, or was found at start.
     CleanShutdown {
         /// Whether the marker was found at start and its broker epoch is plausible.

@@ -39,6 +39,7 @@ pub mod client;
 mod cluster;
 pub mod config;
 pub mod controller;
+mod coordinator;
 pub mod event;
 pub mod forwarding;
 pub mod frontend;

@@ -195,6 +195,28 @@ pub fn log(event: &Event) {
         } => {
             tracing::error!(%partition, %leader, ?fault, "rejected records fetched from the leader")
         }
+        Event::GroupRebalanceStarted {
+            group,
+            epoch,
+            reason,
+            member,
+        } => tracing::info!(group, epoch, reason, member, "group rebalance started"),
+        Event::GroupAssigned {
+            group,
+            epoch,
+            members,
+            assignor,
+        } => tracing::info!(
+            group,
+            epoch,
+            members,
+            assignor,
+            "group has a new assignment"
+        ),
+        Event::GroupOffsetsExpired { group, offsets } => {
+            tracing::info!(group, offsets, "committed offsets expired")
+        }
+        Event::GroupWarning { group, message } => tracing::warn!(group, "{message}"),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {
             partition,

@@ -1,0 +1,259 @@
+//! The consumer rebalance protocol (KIP-848).
+//!
+//! Three epochs follow each other. The group epoch rises when members, subscriptions or topics
+//! change. The target epoch catches up when the coordinator computes a new target assignment. Each
+//! member's epoch catches up once it has revoked the partitions that are not in its target. A member
+//! receives a partition only after the previous owner has revoked it or has been removed.
+
+mod admission;
+mod assignor;
+mod classic_members;
+mod describe;
+mod heartbeat;
+mod migration;
+mod reconcile;
+mod regex;
+mod roster;
+mod target;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) use self::{assignor::Assignor, heartbeat::validate_heartbeat};
+use self::{
+    regex::Regexes,
+    roster::{Member, Roster},
+};
+use super::{
+    Id,
+    records::{
+        CurrentAssignment, GroupEpoch, Key, MemberMetadata, MemberState, Partition, Partitions,
+        ResolvedRegex, TargetEpoch,
+    },
+    step::Step,
+    timers::Timer,
+};
+use crate::{protocol::ErrorCode, time::Instant};
+
+/// The epoch of a static member that has left and is expected back.
+const STATIC_LEAVE_EPOCH: i32 = -2;
+
+/// The last stored value of each key of a group.
+#[derive(Debug, Default)]
+pub(super) struct ConsumerRecords {
+    pub(super) epoch: Option<GroupEpoch>,
+    pub(super) target_epoch: Option<TargetEpoch>,
+    pub(super) members: BTreeMap<Id, MemberMetadata>,
+    pub(super) targets: BTreeMap<Id, Partitions>,
+    pub(super) currents: BTreeMap<Id, CurrentAssignment>,
+    pub(super) regexes: BTreeMap<Id, ResolvedRegex>,
+}
+
+impl ConsumerRecords {
+    pub(super) fn is_empty(&self) -> bool {
+        self.epoch.is_none()
+            && self.target_epoch.is_none()
+            && self.members.is_empty()
+            && self.targets.is_empty()
+            && self.currents.is_empty()
+            && self.regexes.is_empty()
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct ConsumerGroup {
+    group: GroupEpoch,
+    target: TargetEpoch,
+    roster: Roster,
+    regexes: Regexes,
+    /// The topics version that the metadata hash was last compared with.
+    topics_version: Option<u64>,
+    assigned_at: Option<Instant>,
+}
+
+impl ConsumerGroup {
+    pub(super) fn restore(step: &mut Step<'_>, mut records: ConsumerRecords) -> Self {
+        let mut group = Self {
+            group: records.epoch.unwrap_or_default(),
+            target: records.target_epoch.unwrap_or_default(),
+            ..Self::default()
+        };
+        for (id, metadata) in records.members {
+            let target = records.targets.remove(&id).unwrap_or_default();
+            let current = records.currents.remove(&id).unwrap_or_default();
+            group.roster.insert(
+                &id,
+                Member {
+                    metadata,
+                    target,
+                    current,
+                },
+            );
+        }
+        group.regexes = Regexes::restore(step, records.regexes, &group.roster.regexes);
+        group.start_timers(step);
+        group
+    }
+
+    pub(super) fn start_timers(&self, step: &mut Step<'_>) {
+        for (id, member) in &self.roster.members {
+            self.renew_session(step, id);
+            if member.current.state == MemberState::Unrevoked {
+                step.set_timer(
+                    Timer::Rebalance(id.clone()),
+                    member.metadata.rebalance_timeout_ms,
+                );
+            }
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.roster.members.len()
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.roster.members.is_empty()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.roster.bytes + self.regexes.bytes()
+    }
+
+    pub(super) const fn empty_since(&self) -> i64 {
+        self.target.timestamp
+    }
+
+    pub(super) fn subscribed_topics(&self) -> BTreeSet<Id> {
+        let matched = self
+            .roster
+            .regexes
+            .keys()
+            .flat_map(|regex| self.regexes.topics(regex));
+        self.roster.topics.keys().chain(matched).cloned().collect()
+    }
+
+    /// Fences an offset commit. An older epoch is accepted for partitions that the member has owned
+    /// since that epoch (KIP-1251).
+    pub(super) fn accept_commit(
+        &self,
+        id: &str,
+        epoch: i32,
+        version: i16,
+        mut partitions: impl Iterator<Item = Partition>,
+    ) -> Result<(), ErrorCode> {
+        if epoch < 0 && self.is_empty() {
+            return Ok(());
+        }
+        let member = self
+            .roster
+            .members
+            .get(id)
+            .ok_or(ErrorCode::UnknownMemberId)?;
+        if member.metadata.classic.is_none() && version < 9 {
+            return Err(ErrorCode::UnsupportedVersion);
+        }
+        let current = &member.current;
+        let owned_since_epoch = |partition: Partition| {
+            let since = current
+                .assigned
+                .get(&partition)
+                .or_else(|| current.revoking.get(&partition));
+            since.is_some_and(|since| *since <= epoch)
+        };
+        if epoch == current.epoch || (epoch < current.epoch && partitions.all(owned_since_epoch)) {
+            return Ok(());
+        }
+        Err(stale_epoch(member))
+    }
+
+    pub(super) fn accept_fetch(&self, id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
+        if id.is_none() && epoch < 0 {
+            return Ok(());
+        }
+        match id.and_then(|id| self.roster.members.get(id)) {
+            None => Err(ErrorCode::UnknownMemberId),
+            Some(member) if member.current.epoch != epoch => Err(stale_epoch(member)),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Removes members in one epoch, which releases their partitions.
+    pub(super) fn remove_members<'id>(
+        &mut self,
+        step: &mut Step<'_>,
+        ids: impl IntoIterator<Item = &'id Id>,
+        reason: &'static str,
+    ) {
+        let mut removed = None;
+        for id in ids {
+            if let Some(member) = self.evict(step, id) {
+                self.release_regex(step, &member.metadata.regex);
+                removed = Some(&**id);
+            }
+        }
+        if removed.is_none() {
+            return;
+        }
+        self.bump_epoch(step, reason, removed);
+        if self.is_empty() {
+            self.assigned_at = None;
+            self.target.timestamp = step.now.wall.as_millis();
+            step.write(Key::TargetEpoch, &self.target);
+        }
+    }
+
+    pub(super) fn delete(mut self, step: &mut Step<'_>) {
+        while let Some(id) = self.roster.members.keys().next().cloned()
+            && let Some(member) = self.evict(step, &id)
+        {
+            self.release_regex(step, &member.metadata.regex);
+        }
+        step.tombstone(Key::TargetEpoch);
+        step.tombstone(Key::GroupEpoch);
+    }
+
+    /// Removes a member with its records and timers.
+    fn evict(&mut self, step: &mut Step<'_>, id: &Id) -> Option<Member> {
+        let member = self.roster.remove(id)?;
+        step.tombstone(Key::CurrentAssignment(id));
+        step.tombstone(Key::TargetAssignment(id));
+        step.tombstone(Key::MemberMetadata(id));
+        for timer in [Timer::Session, Timer::Rebalance, Timer::Sync] {
+            step.cancel_timer(timer(id.clone()));
+        }
+        Some(member)
+    }
+
+    fn release_regex(&mut self, step: &mut Step<'_>, regex: &Id) {
+        if self.roster.regexes.get(regex) == 0 {
+            self.regexes.remove(step, regex);
+        }
+    }
+
+    fn renew_session(&self, step: &mut Step<'_>, id: &Id) {
+        let timeout_ms = match &self.roster.members[id].metadata.classic {
+            Some(classic) => classic.timeout_ms,
+            None => step.setting(&step.settings.session_timeout),
+        };
+        step.set_timer(Timer::Session(id.clone()), timeout_ms);
+    }
+
+    fn is_reconciled(&self, member: &Member) -> bool {
+        member.current.state == MemberState::Stable && member.current.epoch == self.target.epoch
+    }
+
+    fn is_stable(&self) -> bool {
+        self.target.epoch >= self.group.epoch
+            && self
+                .roster
+                .members
+                .values()
+                .all(|member| self.is_reconciled(member))
+    }
+}
+
+const fn stale_epoch(member: &Member) -> ErrorCode {
+    match member.metadata.classic {
+        Some(_) => ErrorCode::IllegalGeneration,
+        None => ErrorCode::StaleMemberEpoch,
+    }
+}

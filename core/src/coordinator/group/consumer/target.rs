@@ -1,0 +1,195 @@
+//! The group epoch and the target assignment.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    Assignor, ConsumerGroup,
+    assignor::Topic,
+    roster::{Member, PARTITION_BYTES},
+};
+use crate::{
+    controller::image::MetadataImage,
+    coordinator::group::{
+        Id,
+        counts::Counts,
+        records::{GroupEpoch, Key, Partitions, TargetEpoch},
+        responses::Rejection,
+        settings::Settings,
+        step::Step,
+    },
+    ids::Uuid,
+};
+
+impl ConsumerGroup {
+    /// Raises the group epoch if `reason` or a change of topics demands it, and computes the target
+    /// assignment if one is due.
+    pub(super) fn update_target(
+        &mut self,
+        step: &mut Step<'_>,
+        id: &Id,
+        reason: Option<&'static str>,
+    ) -> Result<(), Rejection> {
+        let matches_changed = self
+            .regexes
+            .refresh(step, &self.roster.members[id].metadata.regex);
+        let checked = self.topics_version.replace(step.topics_version);
+        if let Some(reason) = reason {
+            self.bump_epoch(step, reason, Some(id));
+        } else if matches_changed
+            || (checked != self.topics_version
+                && self.metadata_hash(step.image) != self.group.metadata_hash)
+        {
+            self.bump_epoch(step, "subscribed topics changed", None);
+        } else if checked.is_none()
+            && self.target.epoch >= self.group.epoch
+            && !self.target_is_complete(step.image)
+        {
+            // The group was converted during a rebalance, or the log ends within a step.
+            self.bump_epoch(step, "partitions are unassigned", None);
+        }
+        if self.target.epoch >= self.group.epoch {
+            return Ok(());
+        }
+        let interval_ms =
+            u64::try_from(step.setting(&step.settings.assignment_interval)).unwrap_or(0);
+        if self
+            .assigned_at
+            .is_some_and(|at| step.now.instant < at.plus_millis(interval_ms))
+        {
+            return Ok(());
+        }
+        self.assign(step)
+    }
+
+    pub(super) fn bump_epoch(
+        &mut self,
+        step: &mut Step<'_>,
+        reason: &'static str,
+        member: Option<&str>,
+    ) {
+        self.group = GroupEpoch {
+            epoch: self.group.epoch.saturating_add(1),
+            metadata_hash: self.metadata_hash(step.image),
+        };
+        step.write(Key::GroupEpoch, &self.group);
+        step.rebalance_started(self.group.epoch, reason, member);
+    }
+
+    /// Hashes the ids and partition counts of the subscribed topics.
+    pub(super) fn metadata_hash(&self, image: &MetadataImage) -> i64 {
+        let mut hash = 0;
+        for topic in self
+            .subscribed_topics()
+            .iter()
+            .filter_map(|name| image.topic(name))
+        {
+            hash = crc32c::crc32c_append(hash, &topic.id().0);
+            hash = crc32c::crc32c_append(hash, &topic.partition_count().to_be_bytes());
+        }
+        i64::from(hash)
+    }
+
+    fn subscription<'group>(
+        &'group self,
+        member: &'group Member,
+    ) -> impl Iterator<Item = &'group Id> {
+        member
+            .metadata
+            .topics
+            .union(self.regexes.topics(&member.metadata.regex))
+    }
+
+    pub(super) fn subscribed_ids(&self, image: &MetadataImage, member: &Member) -> BTreeSet<Uuid> {
+        self.subscription(member)
+            .filter_map(|name| Some(image.topic(name)?.id()))
+            .collect()
+    }
+
+    fn target_is_complete(&self, image: &MetadataImage) -> bool {
+        let mut covered = Partitions::new();
+        for member in self.roster.members.values() {
+            let subscribed = self.subscribed_ids(image, member);
+            covered.extend(
+                member
+                    .target
+                    .iter()
+                    .filter(|(topic, _)| subscribed.contains(topic)),
+            );
+        }
+        let names = self.subscribed_topics();
+        let mut topics = names.iter().filter_map(|name| image.topic(name));
+        topics.all(|topic| {
+            (0..topic.partition_count()).all(|index| covered.contains(&(topic.id(), index)))
+        })
+    }
+
+    /// Returns the assignor that most members request, or the broker's default.
+    pub(super) fn assignor(&self, settings: &Settings) -> Assignor {
+        let mut votes = Counts::default();
+        votes.add(
+            self.roster
+                .members
+                .values()
+                .filter_map(|member| member.metadata.assignor.as_ref()),
+        );
+        let requested = votes
+            .most_frequent()
+            .and_then(|name| settings.assignor(name));
+        requested.unwrap_or(settings.assignors[0])
+    }
+
+    fn assign(&mut self, step: &mut Step<'_>) -> Result<(), Rejection> {
+        // Ordering static members by instance id keeps their ranges across restarts.
+        let mut members: Vec<(&Id, &Member)> = self.roster.members.iter().collect();
+        members.sort_by_key(|(_, member)| {
+            (
+                member.metadata.instance_id.is_none(),
+                &member.metadata.instance_id,
+            )
+        });
+        let mut subscribers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (index, (_, member)) in members.iter().enumerate() {
+            for name in self.subscription(member) {
+                subscribers.entry(name).or_default().push(index);
+            }
+        }
+        let topics = subscribers.into_iter().filter_map(|(name, subscribers)| {
+            let topic = step.image.topic(name)?;
+            Some(Topic {
+                id: topic.id(),
+                partitions: topic.partition_count(),
+                subscribers,
+            })
+        });
+        let topics: Vec<Topic> = topics.collect();
+        let previous: Vec<&Partitions> = members.iter().map(|(_, member)| &member.target).collect();
+        let assignor = self.assignor(step.settings);
+        let targets = assignor.assign(&topics, &previous);
+
+        let before: usize = previous.iter().map(|target| target.len()).sum();
+        let after: usize = targets.iter().map(Partitions::len).sum();
+        step.check_room(after.saturating_sub(before) * PARTITION_BYTES)?;
+        let mut changes = Vec::new();
+        for ((id, member), target) in members.into_iter().zip(targets) {
+            if target != member.target {
+                changes.push((
+                    id.clone(),
+                    step.record(Key::TargetAssignment(id), &target)?,
+                    target,
+                ));
+            }
+        }
+        for (id, record, target) in changes {
+            step.append([record]);
+            self.roster.update(&id, |member| member.target = target);
+        }
+        self.target = TargetEpoch {
+            epoch: self.group.epoch,
+            timestamp: step.now.wall.as_millis(),
+        };
+        self.assigned_at = Some(step.now.instant);
+        step.write(Key::TargetEpoch, &self.target);
+        step.assigned(self.target.epoch, self.len(), assignor.name());
+        Ok(())
+    }
+}

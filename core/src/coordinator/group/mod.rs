@@ -1,0 +1,315 @@
+//! The group coordinator: the groups and committed offsets of one `__consumer_offsets` partition.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `classic` | JoinGroup and SyncGroup rebalances, in which a member computes the assignment |
+//! | `consumer` | KIP-848, in which the coordinator computes it |
+//! | `membership` | routes a request to the group's protocol, and converts between the two |
+//! | `offsets` | commit, fetch, delete and expiry |
+//! | `admin` | list, describe and delete |
+//! | `records`, `loader` | Kafka's record formats, and rebuilding groups from them |
+
+mod admin;
+mod classic;
+mod consumer;
+mod counts;
+mod identity;
+mod loader;
+mod membership;
+mod offsets;
+mod records;
+mod responses;
+mod settings;
+mod step;
+mod timers;
+
+use std::{collections::BTreeMap, ops::Bound, sync::Arc};
+
+use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
+
+use self::{
+    loader::Loader, membership::Membership, offsets::Offsets, settings::Settings, step::Step,
+    timers::Timers,
+};
+use super::shard::{Caller, CorruptRecord, Effects, Shard, ShardContext};
+use crate::{
+    config::Layers,
+    controller::image::{Change, ResourceKind},
+    planted::PlantedSet,
+    protocol::{ErrorCode, RequestBody, ResponseBody},
+    time::Instant,
+};
+
+/// A name or id. Always a copy, so that state never keeps a request frame alive.
+type Id = Arc<str>;
+
+/// The most timers, or groups of an expiry sweep, that one step handles.
+const WORK_PER_STEP: usize = 256;
+
+/// The estimated memory of a group or member, apart from its strings and lists.
+const ENTRY_BYTES: usize = 512;
+
+#[derive(Debug, Default)]
+struct Group {
+    membership: Membership,
+    offsets: Offsets,
+}
+
+impl Group {
+    /// Estimates the group's size in constant time. Every record key repeats the group id.
+    fn bytes(&self, id: &str) -> usize {
+        let (members, bytes) = match &self.membership {
+            Membership::Absent => return 0,
+            Membership::Classic(group) => (group.len(), group.bytes()),
+            Membership::Consumer(group) => (group.len(), group.bytes()),
+        };
+        let keys = 1 + members + self.offsets.len();
+        ENTRY_BYTES + bytes + self.offsets.bytes() + keys * id.len()
+    }
+
+    fn delete(&mut self, step: &mut Step<'_>) {
+        self.offsets.remove_if(step, |_, _| true);
+        self.membership.delete(step);
+    }
+}
+
+/// The state machine of one `__consumer_offsets` partition.
+#[derive(Debug)]
+pub(crate) struct GroupShard {
+    settings: Settings,
+    loader: Loader,
+    groups: BTreeMap<Id, Group>,
+    /// The sum of [`Group::bytes`].
+    bytes: usize,
+    timers: Timers,
+    next_sweep: Instant,
+    /// The last group that an unfinished expiry sweep has visited.
+    swept: Option<Id>,
+    /// Counts changes to the set of partitions, so that a heartbeat detects one in constant time.
+    topics_version: u64,
+    rng: ChaCha12Rng,
+    planted: PlantedSet,
+}
+
+impl GroupShard {
+    /// Runs `change` on a group. An unknown group is [`Membership::Absent`], and is only kept if
+    /// `change` creates it.
+    fn update<T>(
+        &mut self,
+        context: &ShardContext<'_>,
+        effects: &mut Effects,
+        id: &str,
+        change: impl FnOnce(&mut Group, &mut Step<'_>) -> T,
+    ) -> T {
+        if self.groups.is_empty() {
+            self.next_sweep = context.now.instant + self.settings.retention_check_interval;
+        }
+        let known = self.groups.get_key_value(id);
+        let id = known.map_or_else(|| Id::from(id), |(id, _)| id.clone());
+        let group = self.groups.entry(id.clone()).or_default();
+        let before = group.bytes(&id);
+        let mut step = Step {
+            group: &id,
+            now: context.now,
+            image: context.image,
+            topics_version: self.topics_version,
+            max_record_bytes: context.max_record_bytes,
+            free_bytes: self.settings.max_state_bytes.saturating_sub(self.bytes),
+            settings: &self.settings,
+            planted: self.planted,
+            timers: &mut self.timers,
+            rng: &mut self.rng,
+            effects,
+        };
+        let result = change(group, &mut step);
+        self.bytes = self.bytes - before + group.bytes(&id);
+        if matches!(group.membership, Membership::Absent) {
+            assert_eq!(group.offsets.len(), 0, "offsets without a group");
+            self.groups.remove(&id);
+        }
+        result
+    }
+
+    /// Expires offsets and groups, a slice of the shard at a time.
+    fn sweep(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        let start = self.swept.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let remaining = self.groups.range((start, Bound::Unbounded));
+        let ids: Vec<Id> = remaining
+            .take(WORK_PER_STEP)
+            .map(|(id, _)| id.clone())
+            .collect();
+        for id in &ids {
+            self.update(context, effects, id, offsets::expire);
+        }
+        self.swept = ids.get(WORK_PER_STEP - 1).cloned();
+        if self.swept.is_none() {
+            self.next_sweep = context.now.instant + self.settings.retention_check_interval;
+        }
+    }
+
+    fn forget_topic(&mut self, context: &ShardContext<'_>, effects: &mut Effects, topic: &str) {
+        let affected = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.offsets.has_topic(topic));
+        let ids: Vec<Id> = affected.map(|(id, _)| id.clone()).collect();
+        for id in &ids {
+            self.update(context, effects, id, |group, step| {
+                group.offsets.forget_topic(step, topic)
+            });
+        }
+    }
+
+    /// Returns the response, or `None` if the group has taken the token.
+    fn dispatch(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) -> Result<Option<ResponseBody>, ErrorCode> {
+        macro_rules! in_group {
+            ($request:ident, $change:expr) => {
+                self.update(context, effects, $request.group_id.as_str(), $change)
+            };
+        }
+        Ok(Some(match request {
+            RequestBody::JoinGroup(request) => {
+                in_group!(request, |group, step| group
+                    .membership
+                    .join(step, caller, request))?;
+                return Ok(None);
+            }
+            RequestBody::SyncGroup(request) => {
+                in_group!(request, |group, step| group
+                    .membership
+                    .sync(step, caller, request))?;
+                return Ok(None);
+            }
+            RequestBody::Heartbeat(request) => in_group!(request, |group, step| group
+                .membership
+                .heartbeat(step, request))?
+            .into(),
+            RequestBody::LeaveGroup(request) => in_group!(request, |group, step| group
+                .membership
+                .leave(step, caller, request))?
+            .into(),
+            RequestBody::ConsumerGroupHeartbeat(request) => in_group!(request, |group, step| {
+                let result = group.membership.consumer_heartbeat(step, caller, request);
+                result.unwrap_or_else(Into::into).into()
+            }),
+            RequestBody::OffsetCommit(request) => in_group!(request, |group, step| {
+                offsets::commit(group, step, caller.version, request).into()
+            }),
+            RequestBody::OffsetDelete(request) => {
+                in_group!(request, |group, step| offsets::delete(group, step, request))?.into()
+            }
+            RequestBody::OffsetFetch(request) => {
+                offsets::fetch(self, context.image, caller.version, request).into()
+            }
+            RequestBody::ListGroups(request) => admin::list(self, request).into(),
+            RequestBody::DescribeGroups(request) => {
+                admin::describe_classic(self, caller.version, request).into()
+            }
+            RequestBody::ConsumerGroupDescribe(request) => {
+                admin::describe_consumer(self, context.image, request)?.into()
+            }
+            RequestBody::DeleteGroups(request) => {
+                admin::delete(self, context, effects, request).into()
+            }
+            other => unreachable!("{:?} is not a group API", other.api()),
+        }))
+    }
+}
+
+impl Shard for GroupShard {
+    fn new(layers: Layers<'_>, seed: [u8; 32], planted: PlantedSet) -> Self {
+        Self {
+            settings: Settings::read(layers),
+            loader: Loader::default(),
+            groups: BTreeMap::new(),
+            bytes: 0,
+            timers: Timers::default(),
+            next_sweep: Instant::NEVER,
+            swept: None,
+            topics_version: 0,
+            rng: ChaCha12Rng::from_seed(seed),
+            planted,
+        }
+    }
+
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
+        self.loader.replay(key, value, self.planted)
+    }
+
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        for (id, stored) in std::mem::take(&mut self.loader).into_groups() {
+            self.update(context, effects, &id, |group, step| {
+                *group = stored.restore(step)
+            });
+        }
+    }
+
+    fn handle(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) {
+        let response = self
+            .dispatch(context, caller, request, effects)
+            .unwrap_or_else(|error| Some(Self::error_response(request, caller.version, error)));
+        effects
+            .responses
+            .extend(response.map(|body| (caller.token, body)));
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let sweep = (!self.groups.is_empty()).then_some(self.next_sweep);
+        self.timers.next().into_iter().chain(sweep).min()
+    }
+
+    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        for _ in 0..WORK_PER_STEP {
+            let Some((id, timer)) = self.timers.pop_due(context.now.instant) else {
+                break;
+            };
+            self.update(context, effects, &id, |group, step| {
+                group.membership.on_timer(step, &timer)
+            });
+        }
+        if self.next_sweep <= context.now.instant {
+            self.sweep(context, effects);
+        }
+    }
+
+    fn on_metadata(
+        &mut self,
+        context: &ShardContext<'_>,
+        change: Option<&Change>,
+        effects: &mut Effects,
+    ) {
+        match change {
+            None => {
+                self.topics_version += 1;
+                self.settings = Settings::read(context.layers);
+            }
+            Some(Change::TopicCreated(_) | Change::PartitionCreated { .. }) => {
+                self.topics_version += 1
+            }
+            Some(Change::TopicRemoved(topic)) => {
+                self.topics_version += 1;
+                self.forget_topic(context, effects, topic.name().as_str());
+            }
+            Some(Change::Config(resource)) if resource.kind == ResourceKind::Broker => {
+                self.settings = Settings::read(context.layers);
+            }
+            Some(_) => {}
+        }
+    }
+
+    fn error_response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
+        responses::error_response(request, version, error)
+    }
+}

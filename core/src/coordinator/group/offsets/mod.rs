@@ -1,0 +1,106 @@
+//! The committed offsets of a group.
+
+mod commit;
+mod fetch;
+mod removal;
+
+use std::collections::BTreeMap;
+
+pub(super) use self::{
+    commit::{commit, commit_error},
+    fetch::{fetch, fetch_error},
+    removal::{delete, expire},
+};
+use super::{
+    Id,
+    records::{CommittedOffset, Key},
+    step::Step,
+};
+use crate::{controller::image::MetadataImage, ids::Uuid};
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Offsets {
+    topics: BTreeMap<Id, BTreeMap<i32, CommittedOffset>>,
+    len: usize,
+    bytes: usize,
+}
+
+impl Offsets {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn has_topic(&self, topic: &str) -> bool {
+        self.topics.contains_key(topic)
+    }
+
+    fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
+        self.topics.get(topic)?.get(&partition)
+    }
+
+    pub(super) fn insert(&mut self, topic: &str, partition: i32, offset: CommittedOffset) {
+        let partitions = match self.topics.get_mut(topic) {
+            Some(partitions) => partitions,
+            None => self.topics.entry(topic.into()).or_default(),
+        };
+        self.bytes += offset.bytes();
+        match partitions.insert(partition, offset) {
+            Some(old) => self.bytes -= old.bytes(),
+            None => self.len += 1,
+        }
+    }
+
+    pub(super) fn remove(&mut self, topic: &str, partition: i32) -> Option<CommittedOffset> {
+        let partitions = self.topics.get_mut(topic)?;
+        let offset = partitions.remove(&partition)?;
+        if partitions.is_empty() {
+            self.topics.remove(topic);
+        }
+        self.len -= 1;
+        self.bytes -= offset.bytes();
+        Some(offset)
+    }
+
+    /// Removes the offsets that `condition` selects, and writes their tombstones.
+    pub(super) fn remove_if(
+        &mut self,
+        step: &mut Step<'_>,
+        condition: impl Fn(&str, &CommittedOffset) -> bool,
+    ) {
+        self.topics.retain(|topic, partitions| {
+            for (partition, offset) in
+                partitions.extract_if(.., |_, offset| condition(topic, offset))
+            {
+                step.tombstone(Key::Offset(topic, partition));
+                self.len -= 1;
+                self.bytes -= offset.bytes();
+            }
+            !partitions.is_empty()
+        });
+    }
+
+    /// Removes the offsets of a deleted topic, but not those of a successor with the same name.
+    pub(super) fn forget_topic(&mut self, step: &mut Step<'_>, deleted: &str) {
+        let successor = step.image.topic(deleted).map(|topic| topic.id());
+        self.remove_if(step, |topic, offset| {
+            topic == deleted && Some(offset.topic_id) != successor
+        });
+    }
+}
+
+impl CommittedOffset {
+    fn bytes(&self) -> usize {
+        128 + self.metadata.len()
+    }
+
+    /// Returns whether the topic was deleted while no coordinator was loaded to see it.
+    fn is_orphaned(&self, image: &MetadataImage, topic: &str) -> bool {
+        image
+            .topic(topic)
+            .is_none_or(|topic| ![Uuid::ZERO, topic.id()].contains(&self.topic_id))
+    }
+}

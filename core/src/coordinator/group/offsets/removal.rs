@@ -1,0 +1,115 @@
+//! OffsetDelete and expiry.
+
+use std::cell::LazyCell;
+
+use crate::{
+    coordinator::group::{Group, membership::Membership, records::Key, step::Step},
+    event::Event,
+    planted::Planted,
+    protocol::{
+        ErrorCode,
+        messages::{
+            OffsetDeleteRequestData, OffsetDeleteResponseData,
+            offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
+        },
+    },
+};
+
+pub(in crate::coordinator::group) fn delete(
+    group: &mut Group,
+    step: &mut Step<'_>,
+    request: &OffsetDeleteRequestData,
+) -> Result<OffsetDeleteResponseData, ErrorCode> {
+    step.require_group_id()?;
+    match &group.membership {
+        Membership::Absent => return Err(ErrorCode::GroupIdNotFound),
+        Membership::Classic(group) if !group.is_empty() && !group.has_consumers() => {
+            return Err(ErrorCode::NonEmptyGroup);
+        }
+        _ => {}
+    }
+    let subscribed = group.membership.subscribed_topics();
+    let topics = request.topics.iter().map(|topic| {
+        let name = topic.name.as_str();
+        let known = step.image.topic(name);
+        let partitions = topic.partitions.iter().map(|partition| {
+            let index = partition.partition_index;
+            let error = if known.and_then(|topic| topic.partition(index)).is_none() {
+                ErrorCode::UnknownTopicOrPartition
+            } else if subscribed
+                .as_ref()
+                .is_none_or(|topics| topics.contains(name))
+            {
+                ErrorCode::GroupSubscribedToTopic
+            } else {
+                if group.offsets.remove(name, index).is_some() {
+                    step.tombstone(Key::Offset(name, index));
+                }
+                ErrorCode::None
+            };
+            OffsetDeleteResponsePartition {
+                partition_index: index,
+                error_code: error.code(),
+                ..Default::default()
+            }
+        });
+        OffsetDeleteResponseTopic {
+            name: topic.name.clone(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        }
+    });
+    Ok(OffsetDeleteResponseData {
+        topics: topics.collect(),
+        ..Default::default()
+    })
+}
+
+/// Removes expired offsets, and the group if it has neither members nor offsets (KIP-211).
+///
+/// Offsets of subscribed topics never expire. For the others, retention counts from the commit or
+/// from the time the group became empty, whichever is later.
+pub(in crate::coordinator::group) fn expire(group: &mut Group, step: &mut Step<'_>) {
+    let ignore_members = step.planted.has(Planted::B72);
+    let empty_since = match &group.membership {
+        _ if ignore_members => i64::MIN,
+        Membership::Classic(group) if group.has_pending_members() => return,
+        Membership::Classic(group) if group.is_empty() => group.metadata().state_timestamp,
+        // Subscriptions are in flux during a rebalance.
+        Membership::Classic(group) if !group.is_stable() => return,
+        Membership::Consumer(group) if group.is_empty() => group.empty_since(),
+        _ => i64::MIN,
+    };
+    let subscribed = LazyCell::new(|| group.membership.subscribed_topics());
+    let in_use = |topic: &str| {
+        !ignore_members
+            && subscribed
+                .as_ref()
+                .is_none_or(|topics| topics.contains(topic))
+    };
+    let (now, image, retention_ms) = (
+        step.now.wall.as_millis(),
+        step.image,
+        step.settings.retention_ms,
+    );
+    let before = group.offsets.len();
+    group.offsets.remove_if(step, |topic, offset| {
+        let expiry = match offset.expire_timestamp {
+            -1 => offset
+                .commit_timestamp
+                .max(empty_since)
+                .saturating_add(retention_ms),
+            explicit => explicit,
+        };
+        (now >= expiry && !in_use(topic)) || offset.is_orphaned(image, topic)
+    });
+    if group.offsets.len() < before {
+        step.effects.events.push(Event::GroupOffsetsExpired {
+            group: step.group.to_string(),
+            offsets: before - group.offsets.len(),
+        });
+    }
+    if group.offsets.len() == 0 && group.membership.is_empty() {
+        group.delete(step);
+    }
+}

@@ -1,0 +1,123 @@
+//! The records of `__consumer_offsets`, in Kafka 4.3's format.
+//!
+//! A key starts with its record type and a value with its version, both as `int16`.
+
+mod classic;
+mod codec;
+mod consumer;
+
+use bytes::Bytes;
+
+use self::codec::{Decoded, Reader, Writer};
+pub(super) use self::{
+    classic::{ClassicMember, GroupMetadata, Protocols},
+    consumer::{
+        ClassicSession, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState, Partition,
+        Partitions, ResolvedRegex, TargetEpoch, by_topic,
+    },
+};
+use crate::ids::Uuid;
+
+/// A record key without its first field, the group id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Key<'key> {
+    /// Topic and partition.
+    Offset(&'key str, i32),
+    GroupMetadata,
+    GroupEpoch,
+    MemberMetadata(&'key str),
+    TargetEpoch,
+    TargetAssignment(&'key str),
+    CurrentAssignment(&'key str),
+    Regex(&'key str),
+}
+
+impl<'key> Key<'key> {
+    pub(super) fn encode(self, group: &str) -> Bytes {
+        let (record_type, name) = match self {
+            Self::Offset(topic, _) => (1, Some(topic)),
+            Self::GroupMetadata => (2, None),
+            Self::GroupEpoch => (3, None),
+            Self::MemberMetadata(member) => (5, Some(member)),
+            Self::TargetEpoch => (6, None),
+            Self::TargetAssignment(member) => (7, Some(member)),
+            Self::CurrentAssignment(member) => (8, Some(member)),
+            Self::Regex(regex) => (16, Some(regex)),
+        };
+        let mut writer = Writer::new(record_type, false);
+        writer.string(group);
+        if let Some(name) = name {
+            writer.string(name);
+        }
+        if let Self::Offset(_, partition) = self {
+            writer.i32(partition);
+        }
+        writer.finish()
+    }
+
+    /// Returns the group id and the key, or `None` for an unknown record type, which Kafka skips too.
+    pub(super) fn decode(bytes: &'key [u8]) -> Decoded<Option<(&'key str, Self)>> {
+        let (mut reader, record_type) = Reader::key(bytes)?;
+        let group = reader.str();
+        let key = match record_type {
+            0 | 1 => Self::Offset(reader.str()?, reader.i32()?),
+            2 => Self::GroupMetadata,
+            3 => Self::GroupEpoch,
+            5 => Self::MemberMetadata(reader.str()?),
+            6 => Self::TargetEpoch,
+            7 => Self::TargetAssignment(reader.str()?),
+            8 => Self::CurrentAssignment(reader.str()?),
+            16 => Self::Regex(reader.str()?),
+            _ => return Ok(None),
+        };
+        Ok(Some((group?, key)))
+    }
+}
+
+pub(super) trait Value: Sized {
+    fn encode(&self) -> Bytes;
+    fn decode(bytes: &[u8]) -> Decoded<Self>;
+}
+
+/// `OffsetCommitValue`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct CommittedOffset {
+    pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
+    pub(super) metadata: Box<str>,
+    pub(super) commit_timestamp: i64,
+    /// Set by the retention time of OffsetCommit v2 to v4, otherwise -1.
+    pub(super) expire_timestamp: i64,
+    /// Zero if there is an expire timestamp: no record version has both.
+    pub(super) topic_id: Uuid,
+}
+
+impl Value for CommittedOffset {
+    fn encode(&self) -> Bytes {
+        let version = if self.expire_timestamp == -1 { 4 } else { 1 };
+        let mut writer = Writer::new(version, version == 4);
+        writer.i64(self.offset);
+        if version == 4 {
+            writer.i32(self.leader_epoch);
+        }
+        writer.string(&self.metadata);
+        writer.i64(self.commit_timestamp);
+        if version == 1 {
+            writer.i64(self.expire_timestamp);
+        }
+        writer.end_with_tag(self.topic_id != Uuid::ZERO, |tag| tag.raw(&self.topic_id.0));
+        writer.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let (mut reader, version) = Reader::value(bytes, 4)?;
+        Ok(Self {
+            offset: reader.i64()?,
+            leader_epoch: if version >= 3 { reader.i32()? } else { -1 },
+            metadata: reader.str()?.into(),
+            commit_timestamp: reader.i64()?,
+            expire_timestamp: if version == 1 { reader.i64()? } else { -1 },
+            topic_id: Uuid(reader.end_with_tag(Reader::fixed)?),
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! Error responses, and the bound on response size.
+
+use super::offsets;
+use crate::protocol::{
+    ErrorCode, KafkaString, RequestBody, ResponseBody,
+    messages::{
+        ConsumerGroupDescribeResponseData, ConsumerGroupHeartbeatResponseData,
+        DeleteGroupsResponseData, DescribeGroupsResponseData, HeartbeatResponseData,
+        JoinGroupResponseData, LeaveGroupResponseData, ListGroupsResponseData,
+        OffsetDeleteResponseData, SyncGroupResponseData,
+        consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
+        delete_groups_response::DeletableGroupResult, describe_groups_response::DescribedGroup,
+    },
+};
+
+/// Messages quote client input, and must still fit a protocol string.
+const MAX_MESSAGE_BYTES: usize = 1024;
+
+pub(super) fn text(value: &str) -> KafkaString {
+    KafkaString::from(value.to_owned())
+}
+
+pub(super) fn truncated(value: &str, max_bytes: usize) -> &str {
+    &value[..value.floor_char_boundary(max_bytes)]
+}
+
+pub(super) fn code_of<T>(result: &Result<T, ErrorCode>) -> i16 {
+    result.as_ref().err().map_or(0, |error| error.code())
+}
+
+/// An error with a message for the client.
+#[derive(Debug)]
+pub(super) struct Rejection {
+    pub(super) code: ErrorCode,
+    pub(super) message: KafkaString,
+}
+
+impl Rejection {
+    pub(super) fn new(code: ErrorCode, message: impl AsRef<str>) -> Self {
+        let message = text(truncated(message.as_ref(), MAX_MESSAGE_BYTES));
+        Self { code, message }
+    }
+
+    pub(super) fn not_found(group: &str) -> Self {
+        Self::new(
+            ErrorCode::GroupIdNotFound,
+            format!("Group {group} not found."),
+        )
+    }
+
+    pub(super) fn wrong_type(group: &str, expected: &str) -> Self {
+        Self::new(
+            ErrorCode::GroupIdNotFound,
+            format!("Group {group} is not a {expected} group."),
+        )
+    }
+}
+
+impl From<Rejection> for ErrorCode {
+    fn from(rejection: Rejection) -> Self {
+        rejection.code
+    }
+}
+
+impl From<Rejection> for ConsumerGroupHeartbeatResponseData {
+    fn from(rejection: Rejection) -> Self {
+        Self {
+            error_code: rejection.code.code(),
+            error_message: Some(rejection.message),
+            ..Self::default()
+        }
+    }
+}
+
+/// Bounds the stored state that one response copies. Only a request that repeats names can exhaust it.
+pub(super) struct ResponseBudget(usize);
+
+impl ResponseBudget {
+    pub(super) const fn new(state_bytes: usize) -> Self {
+        Self(state_bytes + (1 << 20))
+    }
+
+    pub(super) fn spend(&mut self, bytes: usize) -> Result<(), Rejection> {
+        let message = "Repeated names add more than 1 MiB to the response.";
+        let left = self.0.checked_sub(bytes);
+        self.0 = left.ok_or_else(|| Rejection::new(ErrorCode::InvalidRequest, message))?;
+        Ok(())
+    }
+}
+
+pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponseData {
+    JoinGroupResponseData {
+        error_code: error.code(),
+        member_id: text(member_id),
+        protocol_name: None,
+        ..Default::default()
+    }
+}
+
+pub(super) fn sync_error(error: ErrorCode) -> SyncGroupResponseData {
+    SyncGroupResponseData {
+        error_code: error.code(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn error_response(
+    request: &RequestBody,
+    version: i16,
+    error: ErrorCode,
+) -> ResponseBody {
+    let error_code = error.code();
+    macro_rules! top_level {
+        ($response:ident) => {
+            $response {
+                error_code,
+                ..Default::default()
+            }
+            .into()
+        };
+    }
+    macro_rules! per_group {
+        ($ids:expr, $response:ident.$list:ident, $entry:ident) => {{
+            let mut response = $response::default();
+            for id in &$ids {
+                response.$list.push($entry {
+                    group_id: id.clone(),
+                    error_code,
+                    ..Default::default()
+                });
+            }
+            response.into()
+        }};
+    }
+    match request {
+        RequestBody::JoinGroup(_) if error == ErrorCode::GroupMaxSizeReached => {
+            join_error("", error).into()
+        }
+        RequestBody::JoinGroup(request) => join_error(request.member_id.as_str(), error).into(),
+        RequestBody::SyncGroup(_) => sync_error(error).into(),
+        // Clients treat this error as fatal in a heartbeat. Sessions restart after the load.
+        RequestBody::Heartbeat(_) if error == ErrorCode::CoordinatorLoadInProgress => {
+            HeartbeatResponseData::default().into()
+        }
+        RequestBody::Heartbeat(_) => top_level!(HeartbeatResponseData),
+        RequestBody::LeaveGroup(_) => top_level!(LeaveGroupResponseData),
+        RequestBody::ListGroups(_) => top_level!(ListGroupsResponseData),
+        RequestBody::OffsetDelete(_) => top_level!(OffsetDeleteResponseData),
+        RequestBody::ConsumerGroupHeartbeat(_) => top_level!(ConsumerGroupHeartbeatResponseData),
+        RequestBody::OffsetCommit(request) => offsets::commit_error(request, error).into(),
+        RequestBody::OffsetFetch(request) => offsets::fetch_error(request, version, error).into(),
+        RequestBody::DeleteGroups(request) => per_group!(
+            request.groups_names,
+            DeleteGroupsResponseData.results,
+            DeletableGroupResult
+        ),
+        RequestBody::DescribeGroups(request) => per_group!(
+            request.groups,
+            DescribeGroupsResponseData.groups,
+            DescribedGroup
+        ),
+        RequestBody::ConsumerGroupDescribe(request) => per_group!(
+            request.group_ids,
+            ConsumerGroupDescribeResponseData.groups,
+            DescribedConsumerGroup
+        ),
+        other => unreachable!("{:?} is not a group API", other.api()),
+    }
+}

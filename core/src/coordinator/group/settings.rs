@@ -1,0 +1,112 @@
+//! The `group.*` and `offsets.*` broker settings.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use super::{consumer::Assignor, responses::Rejection};
+use crate::{
+    config::{Layers, OverrideMap},
+    controller::{Capability, image::MetadataImage},
+    protocol::ErrorCode,
+};
+
+/// The estimated size at which a shard stops accepting new groups, members and offsets.
+const MAX_STATE_BYTES: usize = 256 << 20;
+
+#[derive(Debug)]
+pub(super) struct Settings {
+    pub(super) classic_session_timeout_ms: RangeInclusive<i32>,
+    pub(super) classic_max_size: usize,
+    pub(super) initial_rebalance_delay_ms: i32,
+    consumer_protocol: bool,
+    pub(super) consumer_max_size: usize,
+    pub(super) session_timeout: GroupSetting,
+    pub(super) heartbeat_interval: GroupSetting,
+    pub(super) assignment_interval: GroupSetting,
+    /// Never empty; the first is the default.
+    pub(super) assignors: Vec<Assignor>,
+    pub(super) upgrade: bool,
+    pub(super) downgrade: bool,
+    pub(super) max_offset_metadata: usize,
+    pub(super) retention_ms: i64,
+    pub(super) retention_check_interval: Duration,
+    pub(super) max_state_bytes: usize,
+}
+
+impl Settings {
+    pub(super) fn read(layers: Layers<'_>) -> Self {
+        let long = |name: &str| layers.broker_number(name).unwrap_or(0);
+        let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
+        let size = |name: &str| usize::try_from(long(name)).unwrap_or(0);
+        let text = |name: &str| layers.broker_value(name).text.unwrap_or_default();
+        let per_group = |name: &str| GroupSetting {
+            name: format!("consumer.{name}"),
+            default: int(&format!("group.consumer.{name}")),
+            min: int(&format!("group.consumer.min.{name}")),
+            max: int(&format!("group.consumer.max.{name}")),
+        };
+        let names = text("group.consumer.assignors");
+        let mut assignors: Vec<Assignor> =
+            names.split(',').filter_map(Assignor::configured).collect();
+        if assignors.is_empty() {
+            assignors.push(Assignor::Uniform);
+        }
+        let policy = text("group.consumer.migration.policy").to_ascii_lowercase();
+        Self {
+            classic_session_timeout_ms: int("group.min.session.timeout.ms")
+                ..=int("group.max.session.timeout.ms"),
+            classic_max_size: size("group.max.size"),
+            initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
+            consumer_protocol: text("group.coordinator.rebalance.protocols").contains("consumer"),
+            consumer_max_size: size("group.consumer.max.size"),
+            session_timeout: per_group("session.timeout.ms"),
+            heartbeat_interval: per_group("heartbeat.interval.ms"),
+            assignment_interval: per_group("assignment.interval.ms"),
+            assignors,
+            upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
+            downgrade: matches!(policy.as_str(), "bidirectional" | "downgrade"),
+            max_offset_metadata: size("offset.metadata.max.bytes"),
+            retention_ms: long("offsets.retention.minutes") * 60_000,
+            retention_check_interval: Duration::from_millis(
+                long("offsets.retention.check.interval.ms")
+                    .unsigned_abs()
+                    .max(1),
+            ),
+            max_state_bytes: MAX_STATE_BYTES,
+        }
+    }
+
+    pub(super) fn assignor(&self, name: &str) -> Option<Assignor> {
+        self.assignors
+            .iter()
+            .copied()
+            .find(|assignor| assignor.name() == name)
+    }
+
+    /// Checks that both this broker and the cluster's feature levels allow KIP-848.
+    pub(super) fn require_consumer_protocol(&self, image: &MetadataImage) -> Result<(), Rejection> {
+        let allowed = if self.consumer_protocol {
+            image.require(Capability::ConsumerProtocol)
+        } else {
+            Err("group.coordinator.rebalance.protocols does not include consumer.".to_owned())
+        };
+        allowed.map_err(|message| Rejection::new(ErrorCode::UnsupportedVersion, message))
+    }
+}
+
+/// A duration in milliseconds that a group config can override within the broker's bounds.
+#[derive(Debug)]
+pub(super) struct GroupSetting {
+    name: String,
+    default: i32,
+    min: i32,
+    max: i32,
+}
+
+impl GroupSetting {
+    pub(super) fn resolve(&self, overrides: &OverrideMap) -> i32 {
+        let set = overrides
+            .get(&self.name)
+            .and_then(|text| text.trim().parse::<i32>().ok());
+        set.map_or(self.default, |value| value.min(self.max).max(self.min))
+    }
+}

@@ -1,0 +1,102 @@
+//! The contract between the coordinator runtime and the state machine of one internal partition.
+//!
+//! A step changes memory at once and emits the records that describe the change. The runtime
+//! appends records in order and holds each response until every record emitted so far, including
+//! those of the same step, is committed. If an append fails, it drops the shard and loads it again.
+//!
+//! The records of one step share a batch if they fit in one. Otherwise they are split, so a shard
+//! must be able to load from any prefix of its records.
+
+use bytes::Bytes;
+
+use crate::{
+    config::Layers,
+    controller::image::{Change, MetadataImage},
+    event::Event,
+    planted::PlantedSet,
+    protocol::{ErrorCode, RequestBody, ResponseBody},
+    time::{Instant, Now},
+};
+
+/// Identifies a request until the shard responds to it, possibly in a later step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ReplyToken(pub(crate) u64);
+
+/// A record of the internal topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ShardRecord {
+    pub(crate) key: Bytes,
+    /// `None` is a tombstone.
+    pub(crate) value: Option<Bytes>,
+}
+
+/// The broker's state, as a step sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShardContext<'broker> {
+    pub(crate) now: Now,
+    pub(crate) image: &'broker MetadataImage,
+    pub(crate) layers: Layers<'broker>,
+    /// The largest key plus value that the runtime can append.
+    pub(crate) max_record_bytes: usize,
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Caller<'request> {
+    pub(crate) token: ReplyToken,
+    pub(crate) version: i16,
+    pub(crate) client_id: &'request str,
+    /// As Kafka prints it: `/127.0.0.1`.
+    pub(crate) client_host: &'request str,
+}
+
+/// The output of a step.
+#[derive(Debug, Default)]
+pub(crate) struct Effects {
+    pub(crate) records: Vec<ShardRecord>,
+    pub(crate) responses: Vec<(ReplyToken, ResponseBody)>,
+    pub(crate) events: Vec<Event>,
+}
+
+/// A record of a known type that cannot be decoded. The shard must not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("corrupt coordinator record: {0}")]
+pub(crate) struct CorruptRecord(pub(crate) &'static str);
+
+/// The state machine of one partition of an internal topic.
+pub(crate) trait Shard {
+    /// Creates an empty shard. `seed` must differ between loads.
+    fn new(layers: Layers<'_>, seed: [u8; 32], planted: PlantedSet) -> Self;
+
+    /// Applies a stored record. Only called before [`Shard::on_loaded`].
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord>;
+
+    /// Starts timers and catches up with the metadata image.
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects);
+
+    /// Handles a request whose keys all belong to this shard. Each token gets exactly one response.
+    fn handle(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    );
+
+    /// Returns when [`Shard::on_timeout`] is due. It stays in the past while work remains.
+    fn deadline(&self) -> Option<Instant>;
+
+    /// Runs a bounded number of due timers.
+    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects);
+
+    /// Reacts to a change that the image already contains; `None` means the image was replaced.
+    fn on_metadata(
+        &mut self,
+        context: &ShardContext<'_>,
+        change: Option<&Change>,
+        effects: &mut Effects,
+    );
+
+    /// Builds the response that fails all of `request` with `error`.
+    fn error_response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody;
+}
