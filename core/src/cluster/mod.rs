@@ -329,11 +329,6 @@ impl Cluster {
         self.settings = settings(self.controller.committed(), &self.fixed, self.node_id);
     }
 
-    /// Returns the layers that this broker's configs come from.
-    pub(crate) fn layers(&self) -> Layers<'_> {
-        self.image().layers(&self.fixed, self.node_id)
-    }
-
     /// Returns this node's id.
     pub(crate) const fn node_id(&self) -> NodeId {
         self.node_id
