@@ -72,8 +72,28 @@ pub enum Event {
         /// What is wrong.
         reason: OfflineReason,
     },
-    /// A client looks for the coordinator of a consumer group or of transactions, which this release does not have. Told once a
-    /// minute.
+    /// A coordinator has replayed its partition and serves requests.
+    CoordinatorLoaded {
+        /// The partition of the internal topic.
+        partition: TopicPartition,
+        /// Its leader epoch.
+        epoch: Epoch,
+        /// The number of records replayed.
+        records: u64,
+    },
+    /// A coordinator could not read or write its partition. It has dropped its state and will load it again.
+    CoordinatorFailed {
+        /// The partition of the internal topic.
+        partition: TopicPartition,
+        /// The error.
+        reason: String,
+    },
+    /// Clients cannot use groups until the operator acts. Emitted at most once a minute.
+    CoordinatorUnavailable {
+        /// The cause and its remedy.
+        reason: String,
+    },
+    /// A client requested a transaction or share coordinator, which this release does not have. Emitted at most once a minute.
     CoordinatorWanted {
         /// Where the client is.
         client: std::net::IpAddr,

@@ -90,6 +90,22 @@ pub fn log(event: &Event) {
             at,
             reason,
         } => tracing::error!(%partition, %file, at, %reason, "partition is offline"),
+        Event::CoordinatorLoaded {
+            partition,
+            records: 0,
+            ..
+        } => tracing::debug!(%partition, "coordinator started on an empty partition"),
+        Event::CoordinatorLoaded {
+            partition,
+            epoch,
+            records,
+        } => tracing::info!(%partition, %epoch, records, "coordinator loaded"),
+        Event::CoordinatorFailed { partition, reason } => {
+            tracing::error!(%partition, reason, "coordinator failed and will reload");
+        }
+        Event::CoordinatorUnavailable { reason } => {
+            tracing::warn!(reason, "consumer groups are unavailable");
+        }
         Event::CoordinatorWanted { client } => tracing::warn!(
             %client,
             "a client requested a coordinator type that is not available"

@@ -3,7 +3,10 @@
 use super::{Broker, Output, Stage};
 use crate::{
     config::topic_key,
-    controller::image::{ConfigResource, ResourceKind},
+    controller::{
+        decide::is_internal_topic,
+        image::{ConfigResource, ResourceKind},
+    },
     event::Event,
 };
 
@@ -13,7 +16,8 @@ impl Broker {
         let Some(cluster) = self.cluster.as_deref() else {
             return;
         };
-        if !matches!(self.stage, Stage::Running) {
+        // The broker itself sets cleanup.policy=compact on internal topics.
+        if !matches!(self.stage, Stage::Running) || is_internal_topic(&resource.name) {
             return;
         }
         let topic = &resource.name;

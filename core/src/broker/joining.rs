@@ -125,6 +125,7 @@ impl Broker {
         self.address_brokers();
         let (replicas, mut env) = self.replicas();
         replicas.start(&mut env);
+        self.notify_metadata(None);
     }
 
     /// This broker may lead and be in sync: it serves.
@@ -143,6 +144,7 @@ impl Broker {
         self.address_brokers();
         let (replicas, mut env) = self.replicas();
         replicas.reload(&mut env);
+        self.notify_metadata(None);
     }
 
     fn apply(&mut self, change: &Change) {
@@ -154,5 +156,6 @@ impl Broker {
         }
         let (replicas, mut env) = self.replicas();
         replicas.apply(&mut env, change);
+        self.notify_metadata(Some(change));
     }
 }

@@ -18,6 +18,7 @@
 //! here. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
 
 mod configs;
+mod coordinating;
 mod joining;
 mod links;
 mod probe;
@@ -36,11 +37,11 @@ pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, OverrideMap, StaticConfig},
+    coordinator::GroupCoordinator,
     event::Event,
     frontend::{Budget, Frontend, Services, SessionIds},
     logdir::Startup,
     replica_manager::{Env, LOG_DIR, ReplicaManager},
-    replication::Context,
     storage::{FilePath, LogDirId, Owner, StorageQueue},
     time::{Instant, Now},
 };
@@ -63,6 +64,7 @@ pub struct Broker {
     links: Links,
     frontend: Frontend,
     replicas: ReplicaManager,
+    groups: GroupCoordinator,
     /// Whether consumers are sent to replicas near them.
     reads_near: bool,
     /// What the driver was last told of `max.connections` and `max.connections.per.ip`.
@@ -106,6 +108,7 @@ impl Broker {
         let listeners = config.listeners.clone();
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
         let mut broker = Self {
+            groups: GroupCoordinator::new(&Layers::new(&fixed, &none, &none)),
             fixed,
             links: Links::new(config.node_id, rng.next_u64()),
             rng,
@@ -162,6 +165,7 @@ impl Broker {
         };
         let deadlines = [
             self.replicas.deadline(),
+            self.groups.deadline(),
             self.frontend.deadline(),
             self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
             self.links.deadline(),
@@ -195,6 +199,7 @@ impl Broker {
             // Only now: what a fetch would say of a partition that has just taken records is out of date before.
             busy |= self.settle_replication();
             busy |= self.run_requests();
+            busy |= self.settle_coordinator();
             if !busy || matches!(self.stage, Stage::Failed) {
                 break;
             }
@@ -230,17 +235,8 @@ impl Broker {
 
     /// Returns the replica manager with everything that it borrows for a step.
     fn replicas(&mut self) -> (&mut ReplicaManager, Env<'_>) {
-        let env = Env {
-            io: Context {
-                now: self.now,
-                storage: &mut self.storage,
-                planted: self.config.planted,
-            },
-            outputs: &mut self.outputs,
-            rng: &mut self.rng,
-            cluster: self.cluster.as_deref(),
-        };
-        (&mut self.replicas, env)
+        let (_, replicas, env) = self.coordinator();
+        (replicas, env)
     }
 
     /// Runs a step of the frontend with all that requests may use; `None` before the cluster is known.
@@ -281,6 +277,8 @@ impl Broker {
 
 #[cfg(test)]
 mod cluster_tests;
+#[cfg(test)]
+mod coordinator_tests;
 #[cfg(test)]
 mod hostile_tests;
 #[cfg(test)]

@@ -208,10 +208,11 @@ fn cluster_id_that_somebody_else_wrote_is_kept_to_the_letter() {
 }
 
 #[test]
-fn client_that_wants_a_group_is_told_of_once_a_minute() {
+fn client_that_wants_transactions_is_told_of_once_a_minute() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     let request = FindCoordinatorRequestData {
-        key: KafkaString::from("group".to_owned()),
+        key: KafkaString::from("payments".to_owned()),
+        key_type: 1,
         ..FindCoordinatorRequestData::default()
     };
     for _ in 0..3 {

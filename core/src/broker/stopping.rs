@@ -90,6 +90,8 @@ impl Broker {
 
     fn answer_last(&mut self) {
         self.replicas.logs().begin_draining();
+        self.groups.stop();
+        self.settle_coordinator();
         self.with_frontend(|frontend, services| frontend.release(services));
         let until = self.now.instant.plus_millis(ANSWERS_MS_MAX);
         self.stage = Stage::Stopping(Stopping::Answering { until });

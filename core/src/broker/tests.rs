@@ -41,6 +41,8 @@ pub(super) struct Disk {
     open: BTreeMap<FileId, String>,
     writes: usize,
     syncs: usize,
+    /// Writes to paths with this prefix find no space.
+    full: Option<&'static str>,
 }
 
 impl Disk {
@@ -61,6 +63,12 @@ impl Disk {
                 Ok(OpResult::Opened { len })
             }
             FileOp::Write { file, at, data } => {
+                if self
+                    .full
+                    .is_some_and(|prefix| self.open[&file].starts_with(prefix))
+                {
+                    return Err(StorageFault::new(FaultKind::NoSpace));
+                }
                 self.writes += 1;
                 let content = self.content(file);
                 let end = at as usize + data.len();
@@ -396,6 +404,10 @@ impl Host {
         };
         let answer = self.ask(5, &request);
         assert_eq!(answer.topics[0].error_code, 0);
+    }
+
+    pub(super) const fn fill_disk(&mut self, prefix: Option<&'static str>) {
+        self.disk.full = prefix;
     }
 
     pub(super) const fn disk(&self) -> &Disk {

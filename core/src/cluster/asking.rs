@@ -133,7 +133,7 @@ impl Cluster {
             return true;
         }
         let written = match self.errands.client(id) {
-            Some(client) => envelopes::seal(request, client),
+            Some((principal, client)) => envelopes::seal(request, principal, client),
             None => controller_wire::encode(request),
         };
         let (Some(node), Ok((api, version, body))) = (elsewhere, written) else {
@@ -196,7 +196,9 @@ impl Cluster {
             return;
         };
         match (purpose, reply) {
-            (Purpose::Client(to), reply) => self.events.push_back(ClusterEvent::Reply(to, reply)),
+            (Purpose::Client(to, _), reply) => {
+                self.events.push_back(ClusterEvent::Reply(to, reply))
+            }
             (Purpose::Registration, AnyReply::Public(ControllerReply::RegisterBroker(reply))) => {
                 let Some(registration) = &mut self.registration else {
                     return;
@@ -235,7 +237,7 @@ impl Cluster {
     /// Nobody decided in time.
     pub(super) fn give_up(&mut self, now: Now, request: &AnyRequest, purpose: Purpose) {
         match purpose {
-            Purpose::Client(to) => {
+            Purpose::Client(to, _) => {
                 let reply = request.rejected(ErrorCode::RequestTimedOut, None);
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }

@@ -21,12 +21,15 @@ const OLDER_CONTROLLER: &str =
     "The active controller runs an older release that lacks this API. Upgrade every node first.";
 
 /// Writes a client's request.
-pub(super) fn seal(request: &AnyRequest, client: IpAddr) -> Result<Written, EncodeError> {
+pub(super) fn seal(
+    request: &AnyRequest,
+    principal: &Principal,
+    client: IpAddr,
+) -> Result<Written, EncodeError> {
     let (api, version, body) = controller_wire::encode(request)?;
     let frame = encode_call((api.key(), version), CORRELATION, "", &body)?;
     let frame = frame.slice(FRAME_PREFIX_BYTES..);
-    // Listeners without authentication are the only ones there are.
-    let envelope = forwarding::seal(frame, &Principal::anonymous(), client)?;
+    let envelope = forwarding::seal(frame, principal, client)?;
     controller_wire::write(ENVELOPE, &envelope)
 }
 
@@ -98,7 +101,7 @@ mod tests {
 
     #[test]
     fn controller_reads_what_is_asked_and_where_the_client_is() {
-        let (api, version, body) = seal(&request(), CLIENT).unwrap();
+        let (api, version, body) = seal(&request(), &Principal::anonymous(), CLIENT).unwrap();
         let frame = encode_call((api.key(), version), 1, "", &body).unwrap();
         let limits = DecodeLimits::new(Listener::Controller);
         let read = decode_request(&frame.slice(FRAME_PREFIX_BYTES..), &limits).unwrap();

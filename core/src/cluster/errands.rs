@@ -11,10 +11,11 @@
 //! A request whose answer is lost is asked again, as Kafka's brokers do; what it asks for may have been done by then, and
 //! the second answer says so.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use crate::{
     controller::{AnyRequest, Ticket},
+    forwarding::Principal,
     ids::NodeId,
     time::Instant,
 };
@@ -29,7 +30,7 @@ pub(crate) struct ErrandId(u64);
 #[derive(Debug)]
 pub(super) enum Purpose {
     /// A client.
-    Client(ReplyTo),
+    Client(ReplyTo, Arc<Principal>),
     /// This broker, to be registered.
     Registration,
     /// This broker, to be heard of.
@@ -116,10 +117,10 @@ impl Errands {
         self.errands.get(&id).map(|errand| &errand.request)
     }
 
-    /// Returns where the client is for which an errand is done; `None` for this broker's own.
-    pub(super) fn client(&self, id: ErrandId) -> Option<IpAddr> {
+    /// Returns the principal and address of the client that a request is forwarded for; `None` for this broker's own.
+    pub(super) fn client(&self, id: ErrandId) -> Option<(&Principal, IpAddr)> {
         match &self.errands.get(&id)?.purpose {
-            Purpose::Client(to) => Some(to.client()),
+            Purpose::Client(to, principal) => Some((principal, to.client())),
             Purpose::Registration
             | Purpose::Heartbeat
             | Purpose::InSyncSets(_)

@@ -6,6 +6,7 @@
 
 mod asking;
 mod boundary;
+mod configs;
 mod controller_wire;
 mod envelopes;
 mod errands;
@@ -18,7 +19,10 @@ mod request;
 mod voter_probe;
 mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 use rand_chacha::{
@@ -39,7 +43,7 @@ use self::{
     watch::Watch,
 };
 use crate::{
-    config::{BrokerSettings, Layers, StaticConfig},
+    config::{BrokerSettings, StaticConfig},
     controller::{
         AnyReply, AnyRequest, Controller, ControllerOutput, ControllerRequest, Ticket,
         decide::{DecisionContext, describe_configs},
@@ -57,8 +61,7 @@ use crate::{
         },
     },
     raft::{AppendError, LocalReplica, Raft, RaftContext, ReplicaKey, wire},
-    replication::TopicSettings,
-    request::Call,
+    request::{Call, RequestContext},
     storage::{Completion, LogDirId, StorageQueue},
     time::{Instant, Now},
 };
@@ -210,13 +213,19 @@ impl Cluster {
     }
 
     /// Asks the active controller, wherever it is; the reply comes as [`ClusterEvent::Reply`].
-    pub(crate) fn submit(&mut self, now: Now, request: impl Into<AnyRequest>, to: ReplyTo) {
+    pub(crate) fn submit(
+        &mut self,
+        now: Now,
+        context: &RequestContext,
+        request: impl Into<AnyRequest>,
+        to: ReplyTo,
+    ) {
         let request = request.into();
         let patience = match request {
             AnyRequest::Public(ControllerRequest::AutoCreateTopics(_)) => CREATION_MS,
             _ => FORWARD_MS,
         };
-        let purpose = Purpose::Client(to);
+        let purpose = Purpose::Client(to, Arc::clone(&context.principal));
         self.errands.add(now.instant, request, purpose, patience);
     }
 
@@ -342,22 +351,6 @@ impl Cluster {
     /// Returns this node's replica of the metadata log.
     pub(crate) const fn raft(&self) -> &Raft {
         &self.raft
-    }
-
-    /// Returns this broker's configuration in force.
-    pub(crate) fn layers(&self) -> Layers<'_> {
-        self.image().layers(&self.fixed, self.node_id)
-    }
-
-    /// Returns a topic's settings, from its own overrides and every layer below.
-    pub(crate) fn topic_settings(&self, topic: &str) -> TopicSettings {
-        let image = self.image();
-        let layers = image.layers(&self.fixed, self.node_id);
-        // Committed overrides were checked before they were appended; a release that knows less falls back.
-        let config = layers
-            .log_config(image.topic_configs(topic))
-            .unwrap_or_else(|_| layers.log_defaults());
-        TopicSettings::from(&config)
     }
 
     /// Describes the quorum as this replica sees it, which only its leader can do.

@@ -16,13 +16,17 @@ pub(crate) enum ReplyTo {
     AlterConfigs(Call, Vec<(usize, AlterConfigsResourceResponse)>),
     /// A Metadata request whose missing topics are being created.
     Metadata(Box<(Call, MetadataRequestData)>),
+    /// The creation of an internal topic, and the request that triggered it.
+    InternalTopic(Call, String),
 }
 
 impl ReplyTo {
     /// Returns where the client is that asks.
     pub(super) const fn client(&self) -> IpAddr {
         match self {
-            Self::Call(call) | Self::AlterConfigs(call, _) => call.client,
+            Self::Call(call) | Self::InternalTopic(call, _) | Self::AlterConfigs(call, _) => {
+                call.client
+            }
             Self::Metadata(waiting) => waiting.0.client,
         }
     }

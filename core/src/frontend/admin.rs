@@ -1,6 +1,6 @@
 //! Requests that change metadata: the controller decides, the quorum commits, then the answer leaves.
 
-use super::{Call, Frontend, Services, alter_configs};
+use super::{Call, Frontend, RequestContext, Services, alter_configs};
 use crate::{
     cluster::ReplyTo,
     controller::{AnyRequest, ControllerRequest},
@@ -15,16 +15,17 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     body: RequestBody,
 ) {
     let version = call.version;
     let kind = frontend.kind(call.token.connection);
     let request = match body {
         RequestBody::IncrementalAlterConfigs(request) if kind == Listener::Broker => {
-            return alter_configs::execute(frontend, services, call, request);
+            return alter_configs::execute(frontend, services, call, context, request);
         }
         RequestBody::AlterConfigs(request) if kind == Listener::Broker => {
-            return alter_configs::replace(frontend, services, call, request);
+            return alter_configs::replace(frontend, services, call, context, request);
         }
         RequestBody::AlterConfigs(request) => AnyRequest::ReplaceConfigs(request),
         RequestBody::UpdateFeatures(request) => AnyRequest::UpdateFeatures(request, version),
@@ -53,9 +54,11 @@ pub(super) fn execute(
         }
     };
     match kind {
-        Listener::Broker => services
-            .cluster
-            .submit(services.now, request, ReplyTo::Call(call)),
+        Listener::Broker => {
+            services
+                .cluster
+                .submit(services.now, context, request, ReplyTo::Call(call))
+        }
         Listener::Controller => services.cluster.decide(services.now, request, call),
     }
 }

@@ -3,7 +3,7 @@
 
 use std::convert::identity;
 
-use super::{Call, Frontend, Services};
+use super::{Call, Frontend, RequestContext, Services};
 use crate::{
     cluster::ReplyTo,
     controller::{AnyRequest, ControllerRequest, decide::legacy_result, image::ResourceKind},
@@ -22,6 +22,7 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     mut request: IncrementalAlterConfigsRequestData,
 ) {
     let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
@@ -34,7 +35,7 @@ pub(super) fn execute(
     }
     let request = ControllerRequest::AlterConfigs(request);
     let to = ReplyTo::AlterConfigs(call, refused);
-    services.cluster.submit(services.now, request, to);
+    services.cluster.submit(services.now, context, request, to);
 }
 
 /// Does the same for the non-incremental `AlterConfigs`.
@@ -42,6 +43,7 @@ pub(super) fn replace(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     mut request: AlterConfigsRequestData,
 ) {
     let refused = refuse_strangers(&mut request.resources, services.cluster.node_id(), |it| {
@@ -54,7 +56,7 @@ pub(super) fn replace(
     }
     let request = AnyRequest::ReplaceConfigs(request);
     let to = ReplyTo::AlterConfigs(call, refused);
-    services.cluster.submit(services.now, request, to);
+    services.cluster.submit(services.now, context, request, to);
 }
 
 /// Inserts the results of resources that were rejected here at their positions in the request.

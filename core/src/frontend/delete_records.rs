@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
+    controller::decide::is_internal_topic,
     ids::Offset,
     protocol::{
         ErrorCode,
@@ -152,6 +153,9 @@ fn check(
     index: i32,
     offset: Offset,
 ) -> Result<Wanted, ErrorCode> {
+    if matches!(name, TopicRef::Name(name) if is_internal_topic(name)) {
+        return Err(ErrorCode::InvalidTopicException);
+    }
     let slot = services.slot(name, index)?;
     let partition = services
         .partitions

@@ -1,18 +1,16 @@
 //! ApiVersions, DescribeCluster, DescribeQuorum and DescribeConfigs: what a node can do, how it is set up, who else there is.
 
-use super::{Call, Frontend, Services, metadata};
+use super::{Call, Frontend, RequestContext, Services, metadata};
 use crate::{
-    boundary::Output,
     cluster::{Cluster, ReplyTo},
-    controller::{ControllerRequest, decide::MESSAGES_PER_ANSWER_MAX},
-    event::Event,
+    controller::ControllerRequest,
     ids::NodeId,
     protocol::{
         self, ErrorCode, KafkaString, Listener,
         messages::{
-            ApiVersionsRequestData, ApiVersionsResponseData, Coordinator, DescribeClusterBroker,
+            ApiVersionsRequestData, ApiVersionsResponseData, DescribeClusterBroker,
             DescribeClusterRequestData, DescribeClusterResponseData, DescribeConfigsRequestData,
-            DescribeQuorumRequestData, FindCoordinatorRequestData, FindCoordinatorResponseData,
+            DescribeQuorumRequestData,
         },
         names_client_software,
     },
@@ -26,8 +24,6 @@ const CONTROLLER_ENDPOINTS: i8 = 2;
 const NO_OPERATIONS: i32 = i32::MIN;
 /// "Nobody".
 const NO_NODE: i32 = -1;
-/// So long it is not told again that somebody looks for a coordinator.
-const TOLD_MS: u64 = 60_000;
 
 /// Answers ApiVersions.
 pub(super) fn api_versions(
@@ -46,46 +42,6 @@ pub(super) fn api_versions(
     }
     response.api_keys = protocol::api_versions(frontend.kind(call.token.connection));
     services.cluster.advertise_features(&mut response);
-    frontend.answer(services, call, response);
-}
-
-/// Answers FindCoordinator: there are no groups yet, so no coordinator is available.
-pub(super) fn coordinator(
-    frontend: &mut Frontend,
-    services: &mut Services<'_>,
-    call: Call,
-    request: FindCoordinatorRequestData,
-) {
-    let keys = if call.version >= 4 {
-        request.coordinator_keys
-    } else {
-        vec![request.key]
-    };
-    let unavailable = |(at, key)| Coordinator {
-        key,
-        node_id: -1,
-        port: -1,
-        error_code: ErrorCode::CoordinatorNotAvailable.code(),
-        error_message: (at < MESSAGES_PER_ANSWER_MAX)
-            .then(|| metadata::text("This broker has no consumer groups yet.")),
-        ..Coordinator::default()
-    };
-    let coordinators = (0..).zip(keys).map(unavailable).collect();
-    let now = services.now.instant;
-    // Most clients say nothing and ask on for ever.
-    if frontend
-        .coordinator_told
-        .is_none_or(|told| told.plus_millis(TOLD_MS) <= now)
-    {
-        frontend.coordinator_told = Some(now);
-        let client = call.client;
-        let event = Event::CoordinatorWanted { client };
-        services.outputs.push_back(Output::Event(event));
-    }
-    let response = FindCoordinatorResponseData {
-        coordinators,
-        ..FindCoordinatorResponseData::default()
-    };
     frontend.answer(services, call, response);
 }
 
@@ -217,13 +173,16 @@ pub(super) fn quorum(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     request: DescribeQuorumRequestData,
 ) {
     match frontend.kind(call.token.connection) {
         Listener::Broker => {
             let request = ControllerRequest::DescribeQuorum(request, call.version);
             let reply_to = ReplyTo::Call(call);
-            services.cluster.submit(services.now, request, reply_to);
+            services
+                .cluster
+                .submit(services.now, context, request, reply_to);
         }
         Listener::Controller => {
             let cluster = &*services.cluster;

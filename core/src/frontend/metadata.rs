@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Call, Frontend, Services};
+use super::{Call, Frontend, RequestContext, Services};
 use crate::{
     cluster::{Cluster, ReplyTo},
     controller::{
@@ -39,16 +39,22 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     request: MetadataRequestData,
 ) {
-    let missing = missing_topics(services.cluster, call, &request);
+    let mut missing = missing_topics(services.cluster, call, &request);
+    for name in missing.extract_if(.., |name| is_internal_topic(name)) {
+        frontend
+            .coordinators
+            .create_topic(services, call, context, &name);
+    }
     if missing.is_empty() || !services.cluster.is_led() {
         return respond(frontend, services, call, &request, &BTreeMap::new());
     }
     let now = services.now;
     let reply_to = ReplyTo::Metadata(Box::new((call, request)));
     let request = ControllerRequest::AutoCreateTopics(missing);
-    services.cluster.submit(now, request, reply_to);
+    services.cluster.submit(now, context, request, reply_to);
 }
 
 /// Answers a request after its missing topics were created, or not: `refused` says why.

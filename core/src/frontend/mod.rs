@@ -31,6 +31,7 @@ mod delete_records;
 mod describe;
 mod describe_producers;
 mod fetch;
+mod find_coordinator;
 mod leader_epoch;
 mod list_offsets;
 mod log_dirs;
@@ -73,8 +74,9 @@ pub(crate) struct Frontend {
     lookups: list_offsets::PendingLookups,
     deletes: delete_records::PendingDeletes,
     peers: quorum::PeerRequests,
-    /// When people were last told that a client looks for a coordinator.
-    coordinator_told: Option<Instant>,
+    coordinators: find_coordinator::CoordinatorLookups,
+    /// Requests that the broker has yet to route to the group coordinator.
+    group_requests: VecDeque<(Call, RequestContext, RequestBody)>,
 }
 
 impl Frontend {
@@ -98,7 +100,8 @@ impl Frontend {
             lookups: list_offsets::PendingLookups::default(),
             deletes: delete_records::PendingDeletes::default(),
             peers: quorum::PeerRequests::default(),
-            coordinator_told: None,
+            coordinators: find_coordinator::CoordinatorLookups::default(),
+            group_requests: VecDeque::new(),
         }
     }
 
@@ -136,6 +139,7 @@ impl Frontend {
     pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.fetches.on_closed(connection);
         self.peers.on_closed(connection);
+        self.coordinators.on_closed(connection);
         if self.opening.on_closed(connection) {
             self.connections.abandon(connection, outputs);
         } else {
@@ -219,12 +223,28 @@ impl Frontend {
             RequestBody::DeleteRecords(request) => {
                 delete_records::execute(self, services, call, request);
             }
-            RequestBody::Metadata(request) => metadata::execute(self, services, call, request),
+            RequestBody::Metadata(request) => {
+                metadata::execute(self, services, call, context, request)
+            }
             RequestBody::ApiVersions(request) => {
                 describe::api_versions(self, services, call, &request);
             }
             RequestBody::FindCoordinator(request) => {
-                describe::coordinator(self, services, call, request);
+                find_coordinator::execute(self, services, call, context, request);
+            }
+            RequestBody::JoinGroup(_)
+            | RequestBody::SyncGroup(_)
+            | RequestBody::Heartbeat(_)
+            | RequestBody::LeaveGroup(_)
+            | RequestBody::ConsumerGroupHeartbeat(_)
+            | RequestBody::OffsetCommit(_)
+            | RequestBody::OffsetFetch(_)
+            | RequestBody::OffsetDelete(_)
+            | RequestBody::ListGroups(_)
+            | RequestBody::DescribeGroups(_)
+            | RequestBody::ConsumerGroupDescribe(_)
+            | RequestBody::DeleteGroups(_) => {
+                self.group_requests.push_back((call, context.clone(), body));
             }
             RequestBody::DescribeCluster(request) => {
                 describe::cluster(self, services, call, &request);
@@ -242,9 +262,9 @@ impl Frontend {
                 describe::configs(self, services, call, &request);
             }
             RequestBody::DescribeQuorum(request) => {
-                describe::quorum(self, services, call, request);
+                describe::quorum(self, services, call, context, request);
             }
-            other => admin::execute(self, services, call, other),
+            other => admin::execute(self, services, call, context, other),
         }
     }
 
@@ -270,6 +290,7 @@ impl Frontend {
             PartitionChange::Opened => self.on_opened(services, slot),
             PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
             PartitionChange::HighWatermark => fetch::on_news(self, services, slot, News::Committed),
+            PartitionChange::BecameLeader => {}
             PartitionChange::Role => {
                 fetch::on_news(self, services, slot, News::Changed);
                 delete_records::look_at(self, services, slot);
@@ -284,10 +305,20 @@ impl Frontend {
         }
     }
 
+    /// Continues the requests that wait for a metadata change.
+    pub(crate) fn on_metadata(&mut self, services: &mut Services<'_>) {
+        find_coordinator::resume(self, services);
+    }
+
+    pub(crate) fn poll_group_request(&mut self) -> Option<(Call, RequestContext, RequestBody)> {
+        self.group_requests.pop_front()
+    }
+
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
         produce::on_timeout(self, services);
         fetch::on_timeout(self, services);
         delete_records::on_timeout(self, services);
+        find_coordinator::resume(self, services);
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -295,6 +326,7 @@ impl Frontend {
             self.produces.deadline(),
             self.fetches.deadline(),
             self.deletes.deadline(),
+            self.coordinators.deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -302,6 +334,7 @@ impl Frontend {
     /// Answers every long poll now: the broker stops.
     pub(crate) fn release(&mut self, services: &mut Services<'_>) {
         fetch::release_all(self, services);
+        find_coordinator::release_all(self, services);
     }
 
     fn listener(&self, connection: ConnectionId) -> Option<&boundary::Listener> {
@@ -400,6 +433,7 @@ impl Frontend {
         self.opening.on_closed(connection);
         self.fetches.on_closed(connection);
         self.peers.on_closed(connection);
+        self.coordinators.on_closed(connection);
     }
 }
 

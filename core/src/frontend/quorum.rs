@@ -58,18 +58,24 @@ pub(super) fn execute(
         RequestBody::Envelope(envelope) => {
             open_envelope(frontend, services, call, context, &envelope)
         }
-        other => ask(frontend, services, call, other),
+        other => ask(frontend, services, call, context, other),
     }
 }
 
 /// Hands a request to the quorum's log, or to the controller.
-fn ask(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, body: RequestBody) {
+fn ask(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    body: RequestBody,
+) {
     match PeerCall::read(call.version, call.correlation_id, &body) {
         Some((peer, Ok(request))) => frontend.peers.add(call.token, peer, request),
         Some((peer, Err(fault))) => {
             send(frontend, services.outputs, call.token, peer.refuse(fault));
         }
-        None => admin::execute(frontend, services, call, body),
+        None => admin::execute(frontend, services, call, context, body),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, convert::identity};
 
-use super::{Frontend, Services, alter_configs, metadata};
+use super::{Frontend, Services, alter_configs, find_coordinator, metadata};
 use crate::{
     cluster::ReplyTo,
     controller::{
@@ -29,6 +29,9 @@ impl Frontend {
                     }
                     _ => self.on_reply(services, ReplyTo::Call(call), reply),
                 };
+            }
+            ReplyTo::InternalTopic(_, name) => {
+                return find_coordinator::on_created(self, services, &name, &reply);
             }
             ReplyTo::Metadata(waiting) => {
                 let (call, request) = *waiting;

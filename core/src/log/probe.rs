@@ -41,6 +41,11 @@ pub struct LogProbe {
 }
 
 impl Log {
+    /// Returns whether the log is known to have no directory: it is new, and was never opened.
+    pub(crate) const fn is_uncreated(&self) -> bool {
+        matches!(self.state, State::Closed) && self.hint.fresh.is_some() && !self.hint.shared_name
+    }
+
     /// Shows what the log holds.
     #[must_use]
     pub fn probe(&self) -> LogProbe {

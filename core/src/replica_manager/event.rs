@@ -40,6 +40,8 @@ pub(crate) enum PartitionChange {
     Grown,
     /// The high watermark advanced.
     HighWatermark,
+    /// The replica leads in its assigned epoch, and accepts appends.
+    BecameLeader,
     /// The replica's role changed, or its log is gone.
     Role,
     /// A new log start offset is durable.

@@ -47,11 +47,11 @@ pub(crate) struct Env<'a> {
 }
 
 impl<'a> Env<'a> {
-    fn emit(&mut self, event: Event) {
+    pub(crate) fn emit(&mut self, event: Event) {
         self.outputs.push_back(Output::Event(event));
     }
 
-    const fn cluster(&self) -> &'a Cluster {
+    pub(crate) const fn cluster(&self) -> &'a Cluster {
         self.cluster
             .expect("replicas exist only after registration")
     }
@@ -91,17 +91,22 @@ impl ReplicaManager {
         (&mut self.partitions, self.logs.log_starts())
     }
 
-    /// Appends a batch with acks=all. [`Completed::Append`] follows with the same token.
+    /// Starts to open a log, unless it is open; [`PartitionChange::Opened`] follows.
+    pub(crate) fn open_log(&mut self, io: &mut Context<'_>, slot: SlotId) {
+        self.partitions.open(io, slot);
+    }
+
+    /// Appends a batch. [`Completed::Append`] follows with the same token.
     pub(crate) fn append(
         &mut self,
         io: &mut Context<'_>,
-        origin: Origin,
+        (origin, mut token): (Origin, AckToken),
         slot: SlotId,
         batch: Batch,
-        mut token: AckToken,
+        acks: Acks,
     ) -> Result<(), AppendRefusal> {
         token.request = origin.tag(token.request);
-        self.partitions.append(io, slot, batch, Acks::All, token)
+        self.partitions.append(io, slot, batch, acks, token)
     }
 
     /// Reads from a log; `None` if it is gone. [`Completed::Read`] follows a pending read.
@@ -195,7 +200,18 @@ impl ReplicaManager {
                     self.forget(slot);
                     self.logs.on_foreign(env, directory);
                 }
-                Outcome::Told(event) => env.emit(event),
+                Outcome::Told(event) => {
+                    let elected = match &event {
+                        Event::BecameLeader {
+                            partition: name, ..
+                        } => self.partitions.slot(name.topic.as_str(), name.partition),
+                        _ => None,
+                    };
+                    env.emit(event);
+                    if let Some(slot) = elected {
+                        return changed(slot, PartitionChange::BecameLeader);
+                    }
+                }
             }
         }
     }

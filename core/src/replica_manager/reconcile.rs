@@ -130,12 +130,14 @@ impl ReplicaManager {
         let Some((hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
             return;
         };
+        // `shared_name` is set when the directory may exist from an earlier run.
+        let needs_recovery = hint.shared_name && !hint.clean;
         let new = NewPartition {
             settings: Arc::new(cluster.topic_settings(name.topic.as_str())),
             name,
             topic_id,
             root: self.logs.root().clone(),
-            vouched: hint.clean || !hint.shared_name,
+            vouched: !needs_recovery,
             hint,
             assignment: assignment(partition, self.node_id),
         };
@@ -145,7 +147,7 @@ impl ReplicaManager {
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
         });
-        if provenance == Provenance::UncleanStart {
+        if needs_recovery {
             self.logs.open_later(slot);
         }
     }

@@ -11,7 +11,7 @@ type Graph = BTreeMap<String, BTreeMap<String, String>>;
 fn top_level_modules_form_no_cycle() {
     let mut graph = Graph::new();
     for source in
-        rust_sources().filter(|source| !source.is_test() && !source.name.ends_with("_tests.rs"))
+        rust_sources().filter(|source| !source.is_test() && !source.name.contains("_tests"))
     {
         let Some(path) = source.name.strip_prefix("core/src/") else {
             continue;

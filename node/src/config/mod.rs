@@ -163,6 +163,14 @@ impl NodeConfig {
         if !problems.0.is_empty() {
             return Err(SettingsError::Refused(problems));
         }
+        let mut properties = properties(&settings);
+        if voters.iter().all(|voter| voter.node_id == node_id)
+            && !listeners.iter().any(ListenerConfig::is_controller)
+        {
+            // No other broker can join this node, so Kafka's default of 3 could never be met.
+            let factor = properties.entry("offsets.topic.replication.factor".to_owned());
+            factor.or_insert_with(|| "1".to_owned());
+        }
         let limits = Limits {
             listeners_of_nodes: listeners_of_nodes(&settings, &listeners),
             listeners_of_controllers: places(&listeners, ListenerConfig::is_controller),
@@ -176,7 +184,7 @@ impl NodeConfig {
             limits,
             notes,
             rack: settings.text("broker.rack").map(str::to_owned),
-            properties: properties(&settings),
+            properties,
         })
     }
 

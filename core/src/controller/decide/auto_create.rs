@@ -6,6 +6,7 @@ use super::{
     Decision, DecisionContext, create_topics,
     topic_name::{invalid_topic_name, is_internal_topic},
 };
+use crate::config::Layers;
 use crate::controller::{
     image::MetadataImage,
     messages::{
@@ -45,7 +46,7 @@ pub fn auto_create_topics(
                 message: Some(message),
             });
         } else {
-            topics.push(creatable(image, context, name));
+            topics.push(creatable(&context.layers(image), name));
         }
     }
     let request = CreateTopicsRequestData {
@@ -65,8 +66,8 @@ pub fn auto_create_topics(
     created.map(|_: CreateTopicsResponseData| answers)
 }
 
-fn creatable(image: &MetadataImage, context: &DecisionContext<'_>, name: &str) -> CreatableTopic {
-    let layers = context.layers(image);
+/// Describes a topic that is created automatically.
+pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
     let number = |setting: &str| layers.broker_number(setting);
     let settings = match name {
         _ if !is_internal_topic(name) => None,

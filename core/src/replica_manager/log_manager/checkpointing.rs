@@ -153,7 +153,7 @@ impl LogManager {
         for slot in slots {
             let closed = partitions.with(&mut env.io, slot, |partition, log, effects| {
                 partition.apply_retention(log, now, effects);
-                partition.state() == PartitionState::Closed
+                partition.state() == PartitionState::Closed && !partition.log().is_uncreated()
             });
             if closed == Some(true) {
                 self.opener.push(slot);

@@ -27,6 +27,7 @@ fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
     let settings = [
         ("seedlog.features.auto.upgrade.enable", "true".to_owned()),
         ("listeners", format!("PLAINTEXT://{}", args.listen)),
+        ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ("log.dirs", args.data.clone()),
     ];
     NodeConfig::from_settings(settings.map(|(name, value)| (name.to_owned(), value)))

@@ -144,6 +144,8 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
             folder(Path::new(&args.data), number).display().to_string(),
         ),
         ("default.replication.factor", replicas.to_string()),
+        ("group.initial.rebalance.delay.ms", "0".to_owned()),
+        ("offsets.topic.replication.factor", replicas.to_string()),
         ("min.insync.replicas", in_sync.to_string()),
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value));

@@ -1,0 +1,25 @@
+//! Configs in effect, from the static settings and the committed overrides.
+
+use super::Cluster;
+use crate::{config::Layers, controller::decide::OFFSETS_TOPIC, replication::TopicSettings};
+
+impl Cluster {
+    pub(crate) fn layers(&self) -> Layers<'_> {
+        self.image().layers(&self.fixed, self.node_id)
+    }
+
+    /// Returns a topic's settings, from its own overrides and every layer below.
+    pub(crate) fn topic_settings(&self, topic: &str) -> TopicSettings {
+        let image = self.image();
+        let layers = self.layers();
+        // Committed overrides were checked before they were appended; a release that knows less falls back.
+        let mut config = layers
+            .log_config(image.topic_configs(topic))
+            .unwrap_or_else(|_| layers.log_defaults());
+        // Retention must not delete committed offsets just because the topic was created with the default policy.
+        if topic == OFFSETS_TOPIC && !config.cleanup_policy.compact {
+            config.cleanup_policy.delete = false;
+        }
+        TopicSettings::from(&config)
+    }
+}

@@ -1,0 +1,289 @@
+//! The life of one shard within one leader epoch: load, serve, and reload after a failure.
+
+use std::collections::BTreeMap;
+
+use rand_chacha::rand_core::Rng;
+
+use super::{
+    Replica, Request, Resources,
+    loader::Loader,
+    writer::{Writer, max_record_bytes},
+};
+use crate::{
+    controller::image::Change,
+    coordinator::shard::{Caller, Effects, ReplyToken, Shard, ShardContext},
+    event::Event,
+    ids::Epoch,
+    log::{FetchSlice, ReadError},
+    planted::Planted,
+    protocol::ErrorCode,
+    replica_manager::{Env, ReplicaManager},
+    replication::{Acks, AppendFailure, Partition, SlotId},
+    time::Instant,
+};
+
+/// For this long, requests wait for a load. Clients back off for longer after COORDINATOR_LOAD_IN_PROGRESS than most loads take.
+const LOAD_WAIT_MS: u64 = 500;
+/// The pause before a reload. It doubles while the load itself fails.
+const RELOAD_BACKOFF_MS: u64 = 1_000;
+const RELOAD_BACKOFF_MS_MAX: u64 = 64_000;
+
+#[derive(Debug)]
+enum State<S> {
+    /// The log is not open yet, or the replica has not taken up the leadership.
+    Opening,
+    Loading(S, Loader),
+    Active(S, Writer),
+    Failed {
+        retry_at: Instant,
+    },
+}
+
+/// A shard and the requests that wait for it.
+#[derive(Debug)]
+pub(super) struct Hosted<S> {
+    slot: SlotId,
+    epoch: Epoch,
+    /// The number of the current load; 0 before the first.
+    load: u64,
+    state: State<S>,
+    /// Requests that the shard has not seen, in arrival order.
+    queue: BTreeMap<ReplyToken, Request>,
+    wait_until: Instant,
+    effects: Effects,
+    append_failure: Option<AppendFailure>,
+    backoff_ms: u64,
+    deadline: Option<Instant>,
+}
+
+impl<S: Shard> Hosted<S> {
+    pub(super) fn new(slot: SlotId, partition: &Partition, now: Instant) -> Self {
+        Self {
+            slot,
+            epoch: partition.assignment().epoch,
+            load: 0,
+            state: State::Opening,
+            queue: BTreeMap::new(),
+            wait_until: now.plus_millis(LOAD_WAIT_MS),
+            effects: Effects::default(),
+            append_failure: None,
+            backoff_ms: RELOAD_BACKOFF_MS,
+            deadline: None,
+        }
+    }
+
+    pub(super) const fn leadership(&self) -> (SlotId, Epoch) {
+        (self.slot, self.epoch)
+    }
+
+    pub(super) const fn load(&self) -> u64 {
+        self.load
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn enqueue(&mut self, token: ReplyToken, request: Request) {
+        self.queue.insert(token, request);
+    }
+
+    pub(super) fn cancel(&mut self, token: ReplyToken) {
+        self.queue.remove(&token);
+        if let State::Active(_, writer) = &mut self.state {
+            writer.cancel(token);
+        }
+    }
+
+    pub(super) fn on_read(&mut self, result: Result<FetchSlice, ReadError>) {
+        if let State::Loading(_, loader) = &mut self.state {
+            loader.on_read(result);
+        }
+    }
+
+    pub(super) const fn on_append_failed(&mut self, load: u64, failure: AppendFailure) {
+        if load == self.load && matches!(self.state, State::Active(..)) {
+            self.append_failure = Some(failure);
+        }
+    }
+
+    /// Notifies a loaded shard. The next step writes the effects, if this broker still leads.
+    pub(super) fn on_metadata(
+        &mut self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        change: Option<&Change>,
+    ) {
+        if let State::Active(shard, _) = &mut self.state
+            && let Some(partition) = replicas.partitions().get(self.slot)
+        {
+            shard.on_metadata(&context(env, partition), change, &mut self.effects);
+        }
+    }
+
+    /// Fails every waiting request. A loaded shard must be dropped afterwards.
+    pub(super) fn reject_all(&mut self, resources: &mut Resources, error: ErrorCode) {
+        let reject = |token| (token, Err(error));
+        if let State::Active(_, writer) = &self.state {
+            resources.replies.extend(writer.started().map(reject));
+        }
+        resources
+            .replies
+            .extend(std::mem::take(&mut self.queue).into_keys().map(reject));
+    }
+
+    pub(super) fn step(
+        &mut self,
+        resources: &mut Resources,
+        replicas: &mut ReplicaManager,
+        env: &mut Env<'_>,
+    ) {
+        let mut replica = Replica {
+            replicas,
+            env,
+            config: resources.config,
+            slot: self.slot,
+            load: self.load,
+        };
+        let now = replica.now();
+        self.start_load(resources, &mut replica);
+        let result = self
+            .continue_load(resources, &mut replica)
+            .and_then(|()| self.serve(resources, &mut replica));
+        if let Err(reason) = result {
+            self.fail(resources, &mut replica, reason);
+        }
+        match self.state {
+            State::Opening | State::Loading(..) if self.wait_until <= now => {
+                self.reject_all(resources, ErrorCode::CoordinatorLoadInProgress);
+            }
+            State::Failed { .. } => self.reject_all(resources, ErrorCode::CoordinatorNotAvailable),
+            State::Opening | State::Loading(..) | State::Active(..) => {}
+        }
+        let wait = (!self.queue.is_empty()).then_some(self.wait_until);
+        let deadlines = match &self.state {
+            State::Opening => [wait, None],
+            State::Loading(_, loader) => [wait, loader.is_throttled().then_some(now)],
+            State::Active(shard, writer) => [shard.deadline(), writer.deadline()],
+            State::Failed { retry_at } => [Some(*retry_at), None],
+        };
+        // Work that is left over continues after other inputs have had a turn.
+        let defer = |at: Instant| if at <= now { now.plus_millis(1) } else { at };
+        self.deadline = deadlines.into_iter().flatten().min().map(defer);
+    }
+
+    fn start_load(&mut self, resources: &mut Resources, replica: &mut Replica<'_, '_>) {
+        if matches!(self.state, State::Failed { retry_at } if retry_at <= replica.now()) {
+            self.state = State::Opening;
+        }
+        if !matches!(self.state, State::Opening) {
+            return;
+        }
+        replica.replicas.open_log(&mut replica.env.io, self.slot);
+        if replica.partition().leader_epoch() != Some(self.epoch) {
+            return;
+        }
+        resources.last_load += 1;
+        self.load = resources.last_load;
+        replica.load = self.load;
+        let mut seed = [0; 32];
+        replica.env.rng.fill_bytes(&mut seed);
+        let shard = S::new(replica.env.cluster().layers(), seed, replica.env.io.planted);
+        self.state = State::Loading(shard, Loader::new(replica.partition().log().start()));
+    }
+
+    fn continue_load(
+        &mut self,
+        resources: &mut Resources,
+        replica: &mut Replica<'_, '_>,
+    ) -> Result<(), String> {
+        let State::Loading(shard, loader) = &mut self.state else {
+            return Ok(());
+        };
+        let is_done = loader.advance(shard, replica, &mut resources.throttle)?
+            || replica.env.io.planted.has(Planted::B66) && !self.queue.is_empty();
+        if is_done
+            && let State::Loading(mut shard, loader) =
+                std::mem::replace(&mut self.state, State::Opening)
+        {
+            let partition = replica.partition();
+            shard.on_loaded(&context(replica.env, partition), &mut self.effects);
+            self.state = State::Active(shard, Writer::new(partition.log().end()));
+            self.backoff_ms = RELOAD_BACKOFF_MS;
+            let event = Event::CoordinatorLoaded {
+                partition: partition.name().clone(),
+                epoch: self.epoch,
+                records: loader.records(),
+            };
+            replica.env.emit(event);
+        }
+        Ok(())
+    }
+
+    fn serve(
+        &mut self,
+        resources: &mut Resources,
+        replica: &mut Replica<'_, '_>,
+    ) -> Result<(), String> {
+        let State::Active(shard, writer) = &mut self.state else {
+            return Ok(());
+        };
+        match self.append_failure.take() {
+            Some(AppendFailure::NoSpace) => {
+                return Err("a write failed: the disk is full".to_owned());
+            }
+            Some(_) => return Err("a write failed".to_owned()),
+            None => {}
+        }
+        writer.write(replica, &mut self.effects)?;
+        let context = context(replica.env, replica.partition());
+        while let Some((token, request)) = self.queue.pop_first() {
+            if writer.is_full()
+                || request.is_write && replica.partition().check_writable(Acks::All).is_err()
+            {
+                resources
+                    .replies
+                    .push_back((token, Err(ErrorCode::CoordinatorNotAvailable)));
+                continue;
+            }
+            let caller = Caller {
+                token,
+                version: request.version,
+                client_id: &String::from_utf8_lossy(request.client_id.as_bytes()),
+                client_host: &format!("/{}", request.client.to_canonical()),
+            };
+            writer.start(token);
+            shard.handle(&context, &caller, &request.body, &mut self.effects);
+            writer.write(replica, &mut self.effects)?;
+        }
+        if shard.deadline().is_some_and(|at| at <= replica.now()) {
+            shard.on_timeout(&context, &mut self.effects);
+            writer.write(replica, &mut self.effects)?;
+        }
+        writer.release(replica, &mut resources.replies);
+        Ok(())
+    }
+
+    /// Drops the shard, whose memory no longer matches the log.
+    fn fail(&mut self, resources: &mut Resources, replica: &mut Replica<'_, '_>, reason: String) {
+        self.reject_all(resources, ErrorCode::NotCoordinator);
+        self.effects = Effects::default();
+        self.state = State::Failed {
+            retry_at: replica.now().plus_millis(self.backoff_ms),
+        };
+        self.backoff_ms = (self.backoff_ms * 2).min(RELOAD_BACKOFF_MS_MAX);
+        let partition = replica.partition().name().clone();
+        replica
+            .env
+            .emit(Event::CoordinatorFailed { partition, reason });
+    }
+}
+
+fn context<'broker>(env: &Env<'broker>, partition: &Partition) -> ShardContext<'broker> {
+    ShardContext {
+        now: env.io.now,
+        image: env.cluster().image(),
+        layers: env.cluster().layers(),
+        max_record_bytes: max_record_bytes(partition),
+    }
+}

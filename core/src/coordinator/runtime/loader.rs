@@ -1,0 +1,165 @@
+//! Replays a partition's log into a new shard.
+//!
+//! The load runs to the log end, not to the high watermark: a new leader's high watermark may lag behind records that its
+//! predecessor acknowledged, and everything in a leader's log commits unless it loses the leadership.
+
+use super::Replica;
+use crate::{
+    batch::{BatchIter, Records},
+    coordinator::shard::Shard,
+    ids::Offset,
+    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    storage::Part,
+    time::Instant,
+};
+
+/// The bytes that all shards together replay before other work gets a turn.
+const TURN_BYTES: u32 = 256 << 10;
+const DECOMPRESSED_BYTES_MAX: usize = 100 << 20;
+
+/// Limits replay to [`TURN_BYTES`] per millisecond. The clock stands still within a turn, so this bounds a turn too.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    used: usize,
+    window_end: Option<Instant>,
+}
+
+impl Throttle {
+    fn admit(&mut self, now: Instant, bytes: usize) -> bool {
+        if self.window_end.is_none_or(|end| end <= now) {
+            self.used = 0;
+            self.window_end = Some(now.plus_millis(1));
+        }
+        let has_room = self.used < TURN_BYTES as usize;
+        self.used = self.used.saturating_add(bytes);
+        has_room
+    }
+}
+
+#[derive(Debug)]
+enum Read {
+    Idle,
+    Pending,
+    Done(Result<FetchSlice, ReadError>),
+}
+
+/// A load in progress.
+#[derive(Debug)]
+pub(super) struct Loader {
+    next: Offset,
+    read: Read,
+    records: u64,
+}
+
+impl Loader {
+    pub(super) const fn new(log_start: Offset) -> Self {
+        Self {
+            next: log_start,
+            read: Read::Idle,
+            records: 0,
+        }
+    }
+
+    pub(super) const fn records(&self) -> u64 {
+        self.records
+    }
+
+    /// Returns whether only the throttle holds the load up.
+    pub(super) const fn is_throttled(&self) -> bool {
+        matches!(self.read, Read::Done(_))
+    }
+
+    pub(super) fn on_read(&mut self, result: Result<FetchSlice, ReadError>) {
+        assert!(matches!(self.read, Read::Pending), "one read at a time");
+        self.read = Read::Done(result);
+    }
+
+    /// Replays as much as possible; returns whether the shard has reached the log end.
+    pub(super) fn advance(
+        &mut self,
+        shard: &mut impl Shard,
+        replica: &mut Replica<'_, '_>,
+        throttle: &mut Throttle,
+    ) -> Result<bool, String> {
+        loop {
+            match std::mem::replace(&mut self.read, Read::Idle) {
+                Read::Idle => {
+                    let log = replica.partition().log();
+                    if self.next == log.written_end() {
+                        // After a failure, appends of the dropped shard may still be in flight.
+                        return Ok(self.next == log.end());
+                    }
+                    self.read = self.start_read(replica);
+                }
+                Read::Done(Err(error)) => {
+                    return Err(format!("cannot read offset {}: {error}", self.next));
+                }
+                Read::Done(Ok(slice)) if throttle.admit(replica.now(), slice.size) => {
+                    self.replay(shard, &slice)
+                        .map_err(|error| format!("cannot replay offset {}: {error}", self.next))?;
+                }
+                waiting @ (Read::Pending | Read::Done(Ok(_))) => {
+                    self.read = waiting;
+                    return Ok(false);
+                }
+            }
+        }
+    }
+
+    fn start_read(&self, replica: &mut Replica<'_, '_>) -> Read {
+        let request = ReadRequest {
+            offset: self.next,
+            max_bytes: replica.config.load_buffer_bytes.min(TURN_BYTES),
+            min_one_batch: true,
+            limit: replica.partition().log().written_end(),
+            // With nothing settled, the log returns bytes and never a file range.
+            settled: 0,
+            id: ReadId(replica.load),
+        };
+        match replica.replicas.read(
+            &mut replica.env.io,
+            replica.config.origin,
+            replica.slot,
+            request,
+        ) {
+            Some(ReadOutcome::Pending) => Read::Pending,
+            Some(ReadOutcome::Ready(slice)) => Read::Done(Ok(slice)),
+            Some(ReadOutcome::Failed(error)) => Read::Done(Err(error)),
+            None => Read::Done(Err(ReadError::Offline)),
+        }
+    }
+
+    fn replay(
+        &mut self,
+        shard: &mut impl Shard,
+        slice: &FetchSlice,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        if slice.next_offset <= self.next {
+            return Err("the log returned no batch".into());
+        }
+        // The tail cache may return a batch's header and records as separate parts.
+        let mut bytes = Vec::with_capacity(slice.size);
+        for part in &slice.parts {
+            match part {
+                Part::Bytes(part) => bytes.extend_from_slice(part),
+                Part::File(_) => unreachable!("unsettled records are returned as bytes"),
+            }
+        }
+        for batch in BatchIter::new(&bytes, 0) {
+            let batch = batch?;
+            if batch.header().attributes().is_control() {
+                continue;
+            }
+            for record in &Records::open(batch.bytes(), DECOMPRESSED_BYTES_MAX)? {
+                let record = record?;
+                self.next = record.offset;
+                if let Some(key) = record.key {
+                    shard.replay(key, record.value)?;
+                    self.records += 1;
+                }
+            }
+        }
+        self.next = slice.next_offset;
+        Ok(())
+    }
+}

@@ -1,0 +1,216 @@
+//! Appends a shard's records, and holds its responses until the state that they reveal is committed.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{Replica, Reply};
+use crate::{
+    batch::{BatchBuilder, Compression, HEADER_SIZE, NewRecord},
+    coordinator::shard::{Effects, ReplyToken, ShardRecord},
+    ids::Offset,
+    planted::Planted,
+    protocol::{ErrorCode, ResponseBody},
+    replication::{AckToken, Acks, Partition},
+    time::Instant,
+};
+
+/// A shard with this many uncommitted bytes rejects requests.
+const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
+/// An upper bound on a record's framing: its lengths, attributes, deltas and header count.
+const RECORD_OVERHEAD: usize = 32;
+
+/// A response that waits for the high watermark.
+#[derive(Debug)]
+struct Held {
+    token: ReplyToken,
+    offset: Offset,
+    deadline: Instant,
+}
+
+/// The write path of a loaded shard.
+#[derive(Debug)]
+pub(super) struct Writer {
+    /// The log end that the shard's memory reflects.
+    end: Offset,
+    /// The end offset and size of each uncommitted batch.
+    uncommitted: VecDeque<(Offset, usize)>,
+    uncommitted_bytes: usize,
+    /// Requests that the shard has seen, with their response once there is one.
+    started: BTreeMap<ReplyToken, Option<ResponseBody>>,
+    /// Ordered by offset and by deadline.
+    held: VecDeque<Held>,
+}
+
+impl Writer {
+    pub(super) const fn new(end: Offset) -> Self {
+        Self {
+            end,
+            uncommitted: VecDeque::new(),
+            uncommitted_bytes: 0,
+            started: BTreeMap::new(),
+            held: VecDeque::new(),
+        }
+    }
+
+    pub(super) const fn is_full(&self) -> bool {
+        self.uncommitted_bytes >= UNCOMMITTED_BYTES_MAX
+    }
+
+    pub(super) fn start(&mut self, token: ReplyToken) {
+        self.started.insert(token, None);
+    }
+
+    pub(super) fn cancel(&mut self, token: ReplyToken) {
+        self.started.remove(&token);
+    }
+
+    pub(super) fn started(&self) -> impl Iterator<Item = ReplyToken> {
+        self.started.keys().copied()
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.held.front().map(|held| held.deadline)
+    }
+
+    /// Carries out the effects of a step. After an error the shard holds state that the log lacks, and must be dropped.
+    pub(super) fn write(
+        &mut self,
+        replica: &mut Replica<'_, '_>,
+        effects: &mut Effects,
+    ) -> Result<(), String> {
+        let Effects {
+            records,
+            responses,
+            events,
+        } = std::mem::take(effects);
+        self.check_log_end(replica)?;
+        self.append_all(replica, &records)?;
+        let deadline = replica.now().plus_millis(replica.config.commit_timeout_ms);
+        for (token, response) in responses {
+            if let Some(entry) = self.started.get_mut(&token) {
+                assert!(entry.is_none(), "a shard responds once per request");
+                *entry = Some(response);
+                self.held.push_back(Held {
+                    token,
+                    offset: self.end,
+                    deadline,
+                });
+            }
+        }
+        for event in events {
+            replica.env.emit(event);
+        }
+        Ok(())
+    }
+
+    /// The shard is the log's only writer, so any other log end means that an append was undone.
+    fn check_log_end(&self, replica: &Replica<'_, '_>) -> Result<(), String> {
+        let end = replica.partition().log().end();
+        if end == self.end {
+            return Ok(());
+        }
+        Err(format!(
+            "a write failed: the log ends at {end} instead of {}",
+            self.end
+        ))
+    }
+
+    fn append_all(
+        &mut self,
+        replica: &mut Replica<'_, '_>,
+        records: &[ShardRecord],
+    ) -> Result<(), String> {
+        let limit = max_batch_bytes(replica.partition());
+        let mut batch = BatchBuilder::new(Compression::None);
+        for record in records {
+            let record = NewRecord {
+                timestamp: replica.env.io.now.wall.as_millis().max(0),
+                key: Some(&record.key),
+                value: record.value.as_deref(),
+                headers: &[],
+            };
+            if !batch.has_room_for(&record, limit) {
+                self.append(replica, &batch)?;
+                batch = BatchBuilder::new(Compression::None);
+            }
+            batch.append(&record).map_err(|error| error.to_string())?;
+            if batch.size() > limit {
+                return Err(format!(
+                    "a record needs {} bytes, but the topic's max.message.bytes and segment.bytes allow {limit}",
+                    batch.size()
+                ));
+            }
+        }
+        if batch.count() > 0 {
+            self.append(replica, &batch)?;
+        }
+        Ok(())
+    }
+
+    fn append(
+        &mut self,
+        replica: &mut Replica<'_, '_>,
+        builder: &BatchBuilder,
+    ) -> Result<(), String> {
+        let batch = builder.build_batch().map_err(|error| error.to_string())?;
+        let token = AckToken {
+            request: replica.load,
+            topic: 0,
+            partition: replica.partition().name().partition.cast_unsigned(),
+        };
+        // Responses wait for the high watermark, not for this acknowledgement. With acks=all, a timer that fires while
+        // the ISR is too small would fail the append and force a reload.
+        let caller = (replica.config.origin, token);
+        replica
+            .replicas
+            .append(
+                &mut replica.env.io,
+                caller,
+                replica.slot,
+                batch,
+                Acks::Leader,
+            )
+            .map_err(|error| format!("the log rejected an append: {error:?}"))?;
+        self.end += Offset::from(builder.count());
+        self.uncommitted.push_back((self.end, builder.size()));
+        self.uncommitted_bytes += builder.size();
+        self.check_log_end(replica)
+    }
+
+    /// Releases the responses that are committed, and fails those that have timed out.
+    pub(super) fn release(&mut self, replica: &Replica<'_, '_>, replies: &mut VecDeque<Reply>) {
+        let committed = if replica.env.io.planted.has(Planted::B73) {
+            self.end
+        } else {
+            replica.partition().high_watermark()
+        };
+        while let Some(&(end, bytes)) = self.uncommitted.front()
+            && end <= committed
+        {
+            self.uncommitted_bytes -= bytes;
+            self.uncommitted.pop_front();
+        }
+        while let Some(held) = self.held.front()
+            && (held.offset <= committed || held.deadline <= replica.now())
+        {
+            if let Some(response) = self.started.remove(&held.token) {
+                // After a timeout the records stay in the log and in memory: they may still commit.
+                let response = response.filter(|_| held.offset <= committed);
+                replies.push_back((
+                    held.token,
+                    response.ok_or(ErrorCode::CoordinatorNotAvailable),
+                ));
+            }
+            self.held.pop_front();
+        }
+    }
+}
+
+fn max_batch_bytes(partition: &Partition) -> usize {
+    let rules = &partition.settings().produce_rules;
+    rules.max_message_bytes.min(rules.segment_bytes)
+}
+
+/// Returns the largest key plus value that fits in a batch.
+pub(super) fn max_record_bytes(partition: &Partition) -> usize {
+    max_batch_bytes(partition).saturating_sub(HEADER_SIZE + RECORD_OVERHEAD)
+}

@@ -1,0 +1,277 @@
+//! FindCoordinator, and the creation of internal topics on first use.
+//!
+//! Kafka rejects the request that triggers the creation, and clients then back off for up to a second. Here it waits for the
+//! topic instead.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Call, Frontend, RequestContext, Services, metadata::text};
+use crate::{
+    boundary::Output,
+    cluster::{Cluster, ReplyTo},
+    controller::{
+        AnyReply, Capability, ControllerReply, ControllerRequest,
+        decide::{MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, creatable},
+    },
+    coordinator::partition_for,
+    event::Event,
+    ids::ConnectionId,
+    protocol::{
+        ErrorCode, KafkaString,
+        messages::{
+            Coordinator, CreateTopicsRequestData, FindCoordinatorRequestData,
+            FindCoordinatorResponseData,
+        },
+    },
+    time::Instant,
+};
+
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
+const SHARE: i8 = 2;
+const BATCHED_SINCE: i16 = 4;
+const SHARE_SINCE: i16 = 6;
+/// How long requests wait for the topic.
+const CREATION_WAIT_MS: u64 = 2_000;
+/// Clients retry silently and forever, so the operator gets a warning this often.
+const WARNING_INTERVAL_MS: u64 = 60_000;
+
+/// Requests that wait for `__consumer_offsets`.
+#[derive(Debug, Default)]
+pub(super) struct CoordinatorLookups {
+    waiting: BTreeMap<ConnectionId, Lookup>,
+    deadline: Option<Instant>,
+    /// Internal topics with a CreateTopics request in flight.
+    creating: BTreeSet<String>,
+    warned_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Lookup {
+    call: Call,
+    listener: u16,
+    keys: Vec<KafkaString>,
+}
+
+impl CoordinatorLookups {
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+        self.waiting.remove(&connection);
+    }
+
+    /// Creates an internal topic with this broker's settings for it, which the controller may not share.
+    pub(super) fn create_topic(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+        name: &str,
+    ) {
+        if self.creating.insert(name.to_owned()) {
+            let request = CreateTopicsRequestData {
+                topics: vec![creatable(&services.cluster.layers(), name)],
+                timeout_ms: 30_000,
+                ..CreateTopicsRequestData::default()
+            };
+            let to = ReplyTo::InternalTopic(call, name.to_owned());
+            services.cluster.submit(
+                services.now,
+                context,
+                ControllerRequest::CreateTopics(request),
+                to,
+            );
+        }
+    }
+
+    fn take_waiting(&mut self) -> impl Iterator<Item = Lookup> + use<> {
+        self.deadline = None;
+        std::mem::take(&mut self.waiting).into_values()
+    }
+
+    fn warn(&mut self, services: &mut Services<'_>, event: Event) {
+        let now = services.now.instant;
+        if self
+            .warned_at
+            .is_none_or(|at| at.plus_millis(WARNING_INTERVAL_MS) <= now)
+        {
+            self.warned_at = Some(now);
+            services.outputs.push_back(Output::Event(event));
+        }
+    }
+}
+
+pub(super) fn execute(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    context: &RequestContext,
+    request: FindCoordinatorRequestData,
+) {
+    let keys = if call.version >= BATCHED_SINCE {
+        request.coordinator_keys
+    } else {
+        vec![request.key]
+    };
+    let lookup = Lookup {
+        call,
+        listener: context.listener,
+        keys,
+    };
+    match (request.key_type, call.version) {
+        (GROUP, _) => {}
+        (TRANSACTION, _) | (SHARE, SHARE_SINCE..) => {
+            frontend.coordinators.warn(
+                services,
+                Event::CoordinatorWanted {
+                    client: call.client,
+                },
+            );
+            let message = "Transactions and share groups are not supported.";
+            return lookup.reject(
+                frontend,
+                services,
+                ErrorCode::CoordinatorNotAvailable,
+                message,
+            );
+        }
+        (other, _) => {
+            let message = format!("Unknown coordinator key type {other}.");
+            return lookup.reject(frontend, services, ErrorCode::InvalidRequest, &message);
+        }
+    }
+    let image = services.cluster.image();
+    if let Err(reason) = image.require(Capability::Groups) {
+        lookup.reject(
+            frontend,
+            services,
+            ErrorCode::CoordinatorNotAvailable,
+            &reason,
+        );
+        return frontend
+            .coordinators
+            .warn(services, Event::CoordinatorUnavailable { reason });
+    }
+    if image.topic(OFFSETS_TOPIC).is_some() || lookup.keys.is_empty() {
+        return lookup.respond(frontend, services);
+    }
+    let lookups = &mut frontend.coordinators;
+    lookups.create_topic(services, call, context, OFFSETS_TOPIC);
+    lookups.waiting.insert(call.token.connection, lookup);
+    let deadline = services.now.instant.plus_millis(CREATION_WAIT_MS);
+    lookups.deadline.get_or_insert(deadline);
+}
+
+/// Handles the controller's response. After a success, requests wait on until this broker's metadata has the topic.
+pub(super) fn on_created(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    name: &str,
+    reply: &AnyReply,
+) {
+    frontend.coordinators.creating.remove(name);
+    let AnyReply::Public(ControllerReply::CreateTopics(response)) = reply else {
+        return;
+    };
+    let Some(topic) = response.topics.first().filter(|_| name == OFFSETS_TOPIC) else {
+        return;
+    };
+    let advice = match ErrorCode::from_code(topic.error_code) {
+        Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => return,
+        Some(ErrorCode::InvalidReplicationFactor) => {
+            " Start more brokers, or lower offsets.topic.replication.factor."
+        }
+        _ => "",
+    };
+    let message = topic.error_message.as_ref().map_or("", KafkaString::as_str);
+    let reason = format!(
+        "cannot create {name} (error {}). {message}{advice}",
+        topic.error_code
+    );
+    for lookup in frontend.coordinators.take_waiting() {
+        lookup.reject(
+            frontend,
+            services,
+            ErrorCode::CoordinatorNotAvailable,
+            &reason,
+        );
+    }
+    frontend
+        .coordinators
+        .warn(services, Event::CoordinatorUnavailable { reason });
+}
+
+/// Responds to the waiting requests if the topic exists or their time is up.
+pub(super) fn resume(frontend: &mut Frontend, services: &mut Services<'_>) {
+    if let Some(deadline) = frontend.coordinators.deadline
+        && (deadline <= services.now.instant
+            || services.cluster.image().topic(OFFSETS_TOPIC).is_some())
+    {
+        release_all(frontend, services);
+    }
+}
+
+pub(super) fn release_all(frontend: &mut Frontend, services: &mut Services<'_>) {
+    for lookup in frontend.coordinators.take_waiting() {
+        lookup.respond(frontend, services);
+    }
+}
+
+impl Lookup {
+    fn respond(self, frontend: &mut Frontend, services: &mut Services<'_>) {
+        let listener = frontend.listeners.get(usize::from(self.listener));
+        let listener = listener.map_or("", |listener| &listener.name);
+        let coordinators = self.keys.into_iter().map(|key| {
+            find(services.cluster, listener, &key)
+                .unwrap_or_else(|| failure(key, ErrorCode::CoordinatorNotAvailable))
+        });
+        let response =
+            FindCoordinatorResponseData::default().with_coordinators(coordinators.collect());
+        frontend.answer(services, self.call, response);
+    }
+
+    fn reject(
+        self,
+        frontend: &mut Frontend,
+        services: &mut Services<'_>,
+        error: ErrorCode,
+        message: &str,
+    ) {
+        let coordinators = (0..).zip(self.keys).map(|(at, key)| Coordinator {
+            error_message: (at < MESSAGES_PER_ANSWER_MAX).then(|| text(message)),
+            ..failure(key, error)
+        });
+        let response =
+            FindCoordinatorResponseData::default().with_coordinators(coordinators.collect());
+        frontend.answer(services, self.call, response);
+    }
+}
+
+fn find(cluster: &Cluster, listener: &str, group: &KafkaString) -> Option<Coordinator> {
+    let topic = cluster.image().topic(OFFSETS_TOPIC)?;
+    let leader = topic
+        .partition(partition_for(group.as_str(), topic.partition_count()))?
+        .leader;
+    let (_, endpoint, _) = cluster
+        .live_brokers(listener)
+        .find(|(node, ..)| *node == leader)?;
+    Some(Coordinator {
+        key: group.clone(),
+        node_id: leader.0,
+        host: text(&endpoint.host),
+        port: i32::from(endpoint.port),
+        ..Coordinator::default()
+    })
+}
+
+fn failure(key: KafkaString, error: ErrorCode) -> Coordinator {
+    Coordinator {
+        key,
+        node_id: -1,
+        port: -1,
+        error_code: error.code(),
+        ..Coordinator::default()
+    }
+}
