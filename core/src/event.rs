@@ -320,6 +320,13 @@ pub enum Event {
         /// The reason, with client input escaped.
         message: String,
     },
+    /// A connection was closed to keep the memory budget. The driver should discard its unsent responses.
+    ConnectionEvicted {
+        /// The connection.
+        connection: ConnectionId,
+        /// The limit that was exceeded, in bytes.
+        limit: usize,
+    },
     /// A clean shutdown was marked, or was found at start.
     CleanShutdown {
         /// Whether the marker was found at start and its broker epoch is plausible.

@@ -270,6 +270,11 @@ pub fn log(event: &Event) {
         Event::RangeUnreadable { file, fault } => {
             tracing::error!(?file, %fault, "cannot read the records of a Fetch response");
         }
+        Event::ConnectionEvicted { connection, limit } => tracing::warn!(
+            connection = connection.0,
+            limit,
+            "closed the slowest connection: unsent responses and pending requests exceed a quarter of seedlog.memory.budget.bytes"
+        ),
         Event::LogDirFailed { path, fault } => {
             tracing::error!(dir = path.log_dir().0, %path, %fault, "log directory failed");
         }

@@ -18,6 +18,11 @@ pub trait Machine {
 
     /// Returns when [`Input::Timeout`] is next due.
     fn deadline(&self) -> Option<Instant>;
+
+    /// Returns the size of the Produce requests that the machine still holds.
+    fn pending_produce_bytes(&self) -> usize {
+        0
+    }
 }
 
 impl Machine for seedlog_core::broker::Broker {
@@ -31,5 +36,9 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn deadline(&self) -> Option<Instant> {
         Self::deadline(self)
+    }
+
+    fn pending_produce_bytes(&self) -> usize {
+        Self::pending_produce_bytes(self)
     }
 }

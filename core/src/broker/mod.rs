@@ -36,10 +36,10 @@ use self::{links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 use crate::{
     cluster::Cluster,
-    config::{BrokerSettings, Layers, OverrideMap, StaticConfig},
+    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     coordinator::GroupCoordinator,
     event::Event,
-    frontend::{Budget, Frontend, Services, SessionIds},
+    frontend::{Frontend, Services, SessionIds},
     logdir::Startup,
     replica_manager::{Env, LOG_DIR, ReplicaManager},
     storage::{FilePath, LogDirId, Owner, StorageQueue},
@@ -104,6 +104,7 @@ impl Broker {
         };
         let none = OverrideMap::new();
         let settings = BrokerSettings::resolve(&Layers::new(&fixed, &none, &none));
+        let memory = MemoryBudget::of(&fixed);
         let session_slots = settings.max_incremental_fetch_session_cache_slots;
         let listeners = config.listeners.clone();
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
@@ -118,12 +119,12 @@ impl Broker {
             stage: Stage::Reading(Box::new(startup)),
             cluster: None,
             frontend: Frontend::new(
-                Budget::default(),
+                memory,
                 listeners,
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),
-            replicas: ReplicaManager::new(config.node_id, root),
+            replicas: ReplicaManager::new(config.node_id, root, memory),
             reads_near: settings.reads_near_replicas,
             connection_limits: None,
             idle_configs: Default::default(),
@@ -172,6 +173,13 @@ impl Broker {
             stopping,
         ];
         deadlines.into_iter().flatten().min()
+    }
+
+    /// Returns the size of the Produce requests that await their response. A driver counts it against
+    /// [`MemoryBudget::requests`] before it receives another large one.
+    #[must_use]
+    pub const fn pending_produce_bytes(&self) -> usize {
+        self.frontend.produce_bytes()
     }
 
     /// Returns what white-box checkers may see.
@@ -283,6 +291,8 @@ mod coordinator_tests;
 mod hostile_tests;
 #[cfg(test)]
 mod listener_tests;
+#[cfg(test)]
+mod memory_tests;
 #[cfg(test)]
 mod opening_tests;
 #[cfg(test)]

@@ -166,8 +166,8 @@ impl Disk {
 
 /// A broker, its disk, and what it said.
 pub(super) struct Host {
-    broker: Broker,
-    disk: Disk,
+    pub(super) broker: Broker,
+    pub(super) disk: Disk,
     pub(super) now: Now,
     pub(super) sent: VecDeque<Bytes>,
     pub(super) events: Vec<Event>,

@@ -16,6 +16,7 @@ mod key;
 mod kind;
 mod layers;
 mod log_config;
+mod memory;
 mod properties;
 mod rules;
 mod static_config;
@@ -30,6 +31,7 @@ pub use self::{
     kind::{ConfigError, ConfigType, ConfigValue},
     layers::{ConfigSource, EffectiveValue, Layers, OverrideMap, SynonymValue},
     log_config::{CleanupPolicy, CompressionType, LogConfig, TimestampType},
+    memory::MemoryBudget,
     properties::{Property, parse_properties},
     rules::{validate_dynamic_broker_configs, validate_topic_overrides},
     static_config::{Finding, StaticConfig},

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::{
     boundary::{self, Output},
+    config::MemoryBudget,
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
@@ -81,7 +82,7 @@ pub(crate) struct Frontend {
 
 impl Frontend {
     pub(crate) fn new(
-        budget: Budget,
+        memory: MemoryBudget,
         listeners: Vec<boundary::Listener>,
         session_slots: usize,
         session_ids: SessionIds,
@@ -89,13 +90,13 @@ impl Frontend {
         Self {
             listeners,
             anonymous: Arc::new(Principal::anonymous()),
-            connections: Connections::new(budget),
+            connections: Connections::within(memory),
             runnable: VecDeque::new(),
             runnable_quorum: VecDeque::new(),
             opening: OpeningRequests::default(),
             produces: produce::PendingProduces::default(),
             producer_ids: producer_ids::ProducerIds::default(),
-            fetches: fetch::ParkedFetches::new(session_slots),
+            fetches: fetch::ParkedFetches::new(session_slots, memory.reads()),
             session_ids,
             lookups: list_offsets::PendingLookups::default(),
             deletes: delete_records::PendingDeletes::default(),
@@ -116,6 +117,7 @@ impl Frontend {
         outputs: &mut VecDeque<Output>,
     ) {
         self.connections.on_frame(connection, frame, outputs);
+        self.keep_memory_budget(outputs);
         if self.connections.is_paused(connection) {
             // What stands behind a long poll holds memory, and its length is the client's to choose.
             self.fetches.hurry(connection);
@@ -416,6 +418,18 @@ impl Frontend {
         if self.connections.answer(token, frame, outputs) {
             self.make_runnable(token.connection);
         }
+        self.keep_memory_budget(outputs);
+    }
+
+    fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Output>) {
+        while let Some(connection) = self.connections.evict(outputs) {
+            self.on_closed(connection, outputs);
+        }
+    }
+
+    /// Returns the size of the Produce requests that await their response.
+    pub(crate) const fn produce_bytes(&self) -> usize {
+        self.connections.produce_bytes()
     }
 
     pub(crate) fn close(

@@ -108,15 +108,21 @@ impl Kept {
         self.size = 0;
     }
 
-    /// Answers a read; `None` when its first batch is not here.
+    pub(super) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Returns the index of the batch that holds `offset`.
+    pub(super) fn find(&self, offset: Offset) -> Option<usize> {
+        let after = self.batches.partition_point(|batch| batch.base <= offset);
+        after
+            .checked_sub(1)
+            .filter(|at| self.batches[*at].next > offset)
+    }
+
+    /// Serves a read; `None` when its first batch is not here.
     pub(super) fn read(&self, request: &ReadRequest) -> Option<FetchSlice> {
-        let after = self
-            .batches
-            .partition_point(|batch| batch.base <= request.offset);
-        let first = after.checked_sub(1)?;
-        if self.batches.get(first)?.next <= request.offset {
-            return None;
-        }
+        let first = self.find(request.offset)?;
         let max = usize::try_from(request.max_bytes).unwrap_or(usize::MAX);
         let mut slice = FetchSlice::empty(request.offset);
         let mut taken = 0;

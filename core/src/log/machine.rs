@@ -238,6 +238,15 @@ impl Log {
         self.kept.want(is_wanted);
     }
 
+    pub(crate) const fn tail_cache_bytes(&self) -> usize {
+        self.kept.size()
+    }
+
+    /// Frees the tail cache; followers then read those batches from disk.
+    pub(crate) fn drop_tail_cache(&mut self) {
+        self.kept.clear();
+    }
+
     /// Takes note that records below an offset are never cut off again.
     pub fn settle_below(&mut self, offset: Offset) {
         self.kept.settle(offset);

@@ -24,7 +24,7 @@ use super::{
 };
 
 /// The largest single read.
-const READ_BYTES_MAX: u32 = 8 << 20;
+pub(super) const READ_BYTES_MAX: u32 = 8 << 20;
 /// The smallest read worth its round trip.
 const READ_BYTES_MIN: u32 = 64 << 10;
 /// How many positions of batches are remembered for readers that go on where they stopped.
@@ -82,23 +82,46 @@ impl FetchJob {
 impl Log {
     /// Reads whole batches from `request.offset` on, below `request.limit`.
     pub fn read(&mut self, cx: &mut LogContext<'_>, request: ReadRequest) -> ReadOutcome {
+        if let Some(outcome) = self.read_without_copy(&request) {
+            return outcome;
+        }
+        let request = self.clamped(&request);
+        if let Some(slice) = self.kept.read(&request) {
+            return ReadOutcome::Ready(slice);
+        }
+        let id = self.new_job();
+        self.begin_fetch(cx, id, request);
+        ReadOutcome::Pending
+    }
+
+    /// Returns whether [`Self::read`] would start a disk read.
+    pub(crate) fn needs_disk(&self, request: &ReadRequest) -> bool {
+        self.read_without_copy(request).is_none() && self.kept.find(request.offset).is_none()
+    }
+
+    fn clamped(&self, request: &ReadRequest) -> ReadRequest {
+        let limit = request.limit.min(self.written_end);
+        ReadRequest { limit, ..*request }
+    }
+
+    /// Returns the outcome if it is an error, empty, or a file range of the tail.
+    fn read_without_copy(&self, request: &ReadRequest) -> Option<ReadOutcome> {
         match self.state {
             State::Open => {}
-            State::Closed | State::Opening(_) => return ReadOutcome::Failed(ReadError::NotOpen),
+            State::Closed | State::Opening(_) => {
+                return Some(ReadOutcome::Failed(ReadError::NotOpen));
+            }
             State::Offline | State::Deleting | State::Deleted => {
-                return ReadOutcome::Failed(ReadError::Offline);
+                return Some(ReadOutcome::Failed(ReadError::Offline));
             }
         }
         if request.offset < self.start || request.offset > self.end {
-            return ReadOutcome::Failed(self.out_of_range());
+            return Some(ReadOutcome::Failed(self.out_of_range()));
         }
-        let request = ReadRequest {
-            limit: request.limit.min(self.written_end),
-            ..request
-        };
+        let request = self.clamped(request);
         let has_no_room = request.max_bytes == 0 && !request.min_one_batch;
         if request.offset >= request.limit || has_no_room {
-            return ReadOutcome::Ready(FetchSlice::empty(request.offset));
+            return Some(ReadOutcome::Ready(FetchSlice::empty(request.offset)));
         }
         let run = self.tail.run(
             request.offset,
@@ -109,7 +132,8 @@ impl Log {
         let is_settled = request.limit <= request.settled;
         if let Some(run) = run
             && (run.size > 0 || is_settled)
-            && let Some(segment) = self.segment_at(run.segment)
+            && let Some(segment) = self.segment_index(run.segment).map(|at| &self.segments[at])
+            && segment.base == run.segment
             && let Some(file) = segment.log.id
         {
             let range = FileRange {
@@ -118,14 +142,11 @@ impl Log {
                 at: u64::from(run.position),
                 len: run.size,
             };
-            return ReadOutcome::Ready(FetchSlice::ranged(run.base, run.next, range));
+            return Some(ReadOutcome::Ready(FetchSlice::ranged(
+                run.base, run.next, range,
+            )));
         }
-        if let Some(slice) = self.kept.read(&request) {
-            return ReadOutcome::Ready(slice);
-        }
-        let id = self.new_job();
-        self.begin_fetch(cx, id, request);
-        ReadOutcome::Pending
+        None
     }
 
     pub(super) const fn out_of_range(&self) -> ReadError {
@@ -454,7 +475,9 @@ impl Log {
                         segment.in_hand.check(from, cursor.at);
                     }
                 }
-                let slice = taken.slice(bytes);
+                let segment = self.segment_at(job.segment);
+                let range = segment.and_then(|segment| taken.range(&request, segment, cursor.at));
+                let slice = range.unwrap_or_else(|| taken.slice(bytes));
                 self.fetched(cx, request.id, slice);
             }
             WalkEnd::Stopped | WalkEnd::Bad if cursor.from_index => self.suspect_index(cx, id, job),

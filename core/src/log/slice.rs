@@ -9,9 +9,20 @@ use crate::{
 
 use super::{
     event::{FetchSlice, ReadRequest},
-    read::Walk,
+    read::{READ_BYTES_MAX, Walk},
     scan::{BatchFacts, crc_fits},
+    segment::Segment,
 };
+
+/// Fewer verified bytes are sent from memory: the driver would copy them out of the file anyway.
+const RANGE_BYTES_MIN: usize = 32 << 10;
+
+impl ReadRequest {
+    /// Estimates the buffer of a disk read. The first batch is read whole, so it is at least the default `max.message.bytes`.
+    pub(crate) fn buffer_bytes(&self) -> usize {
+        usize::try_from(self.max_bytes.clamp(1 << 20, READ_BYTES_MAX)).unwrap_or(usize::MAX)
+    }
+}
 
 /// Batches chosen for a slice.
 pub(super) struct Taken {
@@ -64,12 +75,37 @@ impl Taken {
         Walk::On
     }
 
+    /// Returns the verified batches, which end at position `end`, as a file range, so that a slow client pins no buffer.
+    pub(super) fn range(
+        &self,
+        request: &ReadRequest,
+        segment: &Segment,
+        end: u32,
+    ) -> Option<FetchSlice> {
+        if self.size < RANGE_BYTES_MIN || self.next > request.range_limit() {
+            return None;
+        }
+        let len = u32::try_from(self.size).ok()?;
+        let range = FileRange {
+            file: segment.log.id?,
+            generation: segment.log.generation,
+            at: u64::from(end - len),
+            len,
+        };
+        Some(FetchSlice::ranged(self.base, self.next, range))
+    }
+
     pub(super) fn slice(&self, bytes: &Bytes) -> FetchSlice {
         if self.size == 0 {
             return FetchSlice::empty(self.next);
         }
+        let mut batches = bytes.slice(self.from..self.from + self.size);
+        if self.size < RANGE_BYTES_MIN.max(bytes.len() / 2) {
+            // The memory budget counts the slice, so it must not pin a much larger buffer.
+            batches = Bytes::copy_from_slice(&batches);
+        }
         FetchSlice {
-            parts: vec![Part::Bytes(bytes.slice(self.from..self.from + self.size))],
+            parts: vec![Part::Bytes(batches)],
             size: self.size,
             base_offset: self.base,
             next_offset: self.next,

@@ -21,6 +21,7 @@ use crate::{
     batch::Batch,
     boundary::Output,
     cluster::Cluster,
+    config::MemoryBudget,
     event::Event,
     ids::NodeId,
     log::{ReadId, ReadOutcome, ReadRequest},
@@ -68,10 +69,10 @@ pub(crate) struct ReplicaManager {
 }
 
 impl ReplicaManager {
-    pub(crate) fn new(node_id: NodeId, root: FilePath) -> Self {
+    pub(crate) fn new(node_id: NodeId, root: FilePath, memory: MemoryBudget) -> Self {
         Self {
             node_id,
-            partitions: Partitions::new(FLUSHER),
+            partitions: Partitions::new(FLUSHER).within(memory),
             logs: LogManager::new(root),
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),

@@ -8,10 +8,11 @@ use std::{
 use super::{
     AckToken, Acknowledged, Acks, AppendFailure, AppendRefusal, Effects, FetchRefusal,
     FollowerFetch, ForeignFolder, KnownBroker, KnownBrokers, NewPartition, Partition,
-    PartitionDuty, PartitionState, ReplicationConfig, SlotId,
+    PartitionDuty, PartitionState, ReplicationConfig, SlotId, partition::tail_caches::TailCaches,
 };
 use crate::{
     batch::Batch,
+    config::MemoryBudget,
     event::Event,
     ids::{NodeId, Offset, TopicName, TopicPartition, Uuid},
     log::{
@@ -84,6 +85,7 @@ pub struct Partitions {
     duties: VecDeque<(SlotId, PartitionDuty)>,
     brokers: KnownBrokers,
     config: ReplicationConfig,
+    tail_caches: TailCaches,
 }
 
 impl Partitions {
@@ -102,7 +104,13 @@ impl Partitions {
             duties: VecDeque::new(),
             brokers: KnownBrokers::default(),
             config: ReplicationConfig::default(),
+            tail_caches: TailCaches::new(MemoryBudget::DEFAULT.tail_caches()),
         }
+    }
+
+    pub(crate) const fn within(mut self, memory: MemoryBudget) -> Self {
+        self.tail_caches = TailCaches::new(memory.tail_caches());
+        self
     }
 
     /// Sets the broker's settings for replication, before the first partition is added.
@@ -279,7 +287,9 @@ impl Partitions {
             events: &mut events,
             planted: context.planted,
         };
+        let cached = partition.log().tail_cache_bytes();
         let result = step(partition, &mut log, &mut effects);
+        self.tail_caches.update(partition, cached, effects.gone);
         let deadline = partition.deadline();
         if effects.unlinked {
             self.outcomes

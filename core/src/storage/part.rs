@@ -116,6 +116,14 @@ impl Part {
         }
     }
 
+    /// Returns how many bytes of the part are held in memory.
+    pub(crate) const fn memory(&self) -> usize {
+        match self {
+            Self::Bytes(bytes) => bytes.len(),
+            Self::File(_) => 0,
+        }
+    }
+
     /// Returns whether the part is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -156,13 +164,7 @@ impl Frame {
     pub fn memory(&self) -> usize {
         match self {
             Self::Whole(bytes) => bytes.len(),
-            Self::Parts(parts) => {
-                let held = parts.iter().map(|part| match part {
-                    Part::Bytes(bytes) => bytes.len(),
-                    Part::File(_) => 0,
-                });
-                held.sum()
-            }
+            Self::Parts(parts) => parts.iter().map(Part::memory).sum(),
         }
     }
 

@@ -14,7 +14,7 @@ use std::{
 
 use seedlog_core::{
     broker::{BrokerConfig, Listener, Voter},
-    config::{BrokerSettings, Layers, OverrideMap, StaticConfig, parse_properties},
+    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig, parse_properties},
     ids::NodeId,
     planted::PlantedSet,
     protocol::FrameLimits,
@@ -374,7 +374,7 @@ fn limits(settings: &StaticConfig) -> Limits {
             .map(Duration::from_millis),
         partial_bytes_max: match values.queued_max_request_bytes {
             Some(bytes) if bytes > 0 => count(bytes),
-            _ => defaults.partial_bytes_max,
+            _ => MemoryBudget::of(settings).requests(),
         },
         listeners_of_nodes: Vec::new(),
         listeners_of_controllers: Vec::new(),

@@ -25,9 +25,9 @@ use tokio::{
 
 use super::{
     Shard,
-    buffers::READ_BYTES,
     inbound::{Expected, Inbound, Next},
     outbound::{Flushed, Outbound},
+    tasks::wake_after_io,
 };
 use crate::machine::Machine;
 
@@ -46,11 +46,11 @@ pub(super) struct Connection {
     /// It is in the list of those that got something to send.
     dirty: bool,
     /// Its task has to come back although nothing will wake it: there is more to do, and others had to have their turn.
-    again: bool,
+    pub(super) again: bool,
     /// It waits for memory for a large frame.
-    short_of_memory: bool,
-    /// Its part of [`Shard::partial_bytes`].
-    memory: usize,
+    pub(super) short_of_memory: bool,
+    /// Its part of the memory for requests.
+    pub(super) memory: usize,
     waker: Option<Waker>,
     /// When its socket last moved a byte.
     pub(super) active: Instant,
@@ -111,7 +111,7 @@ impl Connection {
 
     /// Returns whether it holds memory for a frame whose rest is up to the peer.
     pub(super) fn holds_up_others(&self) -> bool {
-        self.inbound.is_partial() && !self.short_of_memory
+        self.inbound.is_partial() && !self.short_of_memory && !self.paused
     }
 
     /// Has the task look at the connection again.
@@ -161,7 +161,7 @@ impl<M: Machine> Shard<M> {
         }
         again |= step == Step::Again && connection.may_read();
         if again {
-            context.waker().wake_by_ref();
+            wake_after_io(context);
         }
         Poll::Pending
     }
@@ -196,6 +196,7 @@ impl<M: Machine> Shard<M> {
             let total = match connection.inbound.next(&expected) {
                 Next::Frame(bytes) => {
                     frames += 1;
+                    self.end_overdraft(id);
                     self.feed(Input::Frame {
                         connection: id,
                         bytes,
@@ -245,7 +246,7 @@ impl<M: Machine> Shard<M> {
         };
         // Asked first, so that a connection with nothing to read needs no buffer.
         if read.as_ref().poll_read_ready(context).is_pending() {
-            let scarce = self.partial_bytes > self.limits.partial_bytes_max / 2;
+            let scarce = self.memory.partial_bytes > self.limits.partial_bytes_max / 2;
             connection.inbound.rest(&mut self.buffers, scarce);
             self.account(id);
             return Poll::Pending;
@@ -262,6 +263,9 @@ impl<M: Machine> Shard<M> {
             .make_room(&mut self.buffers, total, trusted);
         let mut target = connection.inbound.buffer().limit(room);
         let polled = pin!(read.read_buf(&mut target)).poll(context);
+        if polled.is_pending() {
+            connection.inbound.rest(&mut self.buffers, false);
+        }
         self.account(id);
         match polled {
             Poll::Pending => Poll::Pending,
@@ -287,48 +291,6 @@ impl<M: Machine> Shard<M> {
                 tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
                 Poll::Pending
-            }
-        }
-    }
-
-    /// Returns whether there is memory for a frame of `total` bytes; else the connection waits for some.
-    pub(super) fn has_memory(&mut self, id: ConnectionId, total: usize) -> bool {
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return false;
-        };
-        let others = self.partial_bytes.saturating_sub(connection.memory);
-        let fits = others.saturating_add(total) <= self.limits.partial_bytes_max;
-        // Whatever one frame may need is granted to somebody, or nobody would ever finish.
-        if fits || others == 0 || total <= READ_BYTES {
-            return true;
-        }
-        if !connection.short_of_memory {
-            connection.short_of_memory = true;
-            self.short_of_memory.push(id);
-        }
-        false
-    }
-
-    /// Notes how much memory a connection holds now; those that wait for some try again when it became less.
-    pub(super) fn account(&mut self, id: ConnectionId) {
-        let Some(connection) = self.connections.get_mut(&id) else {
-            return;
-        };
-        let memory = connection.inbound.memory();
-        let before = std::mem::replace(&mut connection.memory, memory);
-        self.partial_bytes = (self.partial_bytes + memory).saturating_sub(before);
-        if memory < before {
-            self.wake_short_of_memory();
-        }
-    }
-
-    fn wake_short_of_memory(&mut self) {
-        for id in std::mem::take(&mut self.short_of_memory) {
-            if let Some(connection) = self.connections.get_mut(&id) {
-                connection.short_of_memory = false;
-                // The one whose turn it is has looked already, and would sleep on.
-                connection.again |= self.current == Some(id);
-                self.wake(id);
             }
         }
     }
@@ -435,7 +397,7 @@ impl<M: Machine> Shard<M> {
     }
 
     /// Ends a connection that the machine closed.
-    fn remove_connection(&mut self, id: ConnectionId) {
+    pub(super) fn remove_connection(&mut self, id: ConnectionId) {
         self.remove(id);
     }
 
@@ -444,7 +406,7 @@ impl<M: Machine> Shard<M> {
         let Some(mut connection) = self.connections.remove(&id) else {
             return false;
         };
-        self.partial_bytes = self.partial_bytes.saturating_sub(connection.memory);
+        self.memory.partial_bytes = self.memory.partial_bytes.saturating_sub(connection.memory);
         if !connection.is_dialled()
             && let Some(held) = self.addresses.get_mut(&connection.peer.ip())
         {
@@ -453,6 +415,7 @@ impl<M: Machine> Shard<M> {
                 self.addresses.remove(&connection.peer.ip());
             }
         }
+        self.end_overdraft(id);
         if connection.memory > 0 {
             self.wake_short_of_memory();
         }

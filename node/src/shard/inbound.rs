@@ -1,7 +1,9 @@
 //! From a stream of bytes to frames.
 
 use bytes::{Bytes, BytesMut};
-use seedlog_core::protocol::{FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len};
+use seedlog_core::protocol::{
+    ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len,
+};
 
 use super::buffers::{Buffers, READ_BYTES};
 
@@ -133,6 +135,12 @@ impl Inbound {
     /// Returns whether part of a frame has arrived.
     pub(super) fn is_partial(&self) -> bool {
         !self.buffer.is_empty()
+    }
+
+    /// Returns whether the request that is arriving is a Produce.
+    pub(super) fn is_produce(&self) -> bool {
+        let body = self.buffer.get(FRAME_PREFIX_BYTES..).unwrap_or_default();
+        body.starts_with(&ApiKey::Produce.key().to_be_bytes())
     }
 
     fn exchange(&mut self, buffers: &mut Buffers, bytes: usize) {

@@ -31,6 +31,7 @@ mod connection;
 mod dial;
 mod glance;
 mod inbound;
+mod memory;
 mod outbound;
 mod put_off;
 mod tasks;
@@ -38,6 +39,7 @@ mod tasks;
 pub(crate) use buffers::{Buffers, READ_BYTES};
 use connection::Connection;
 use dial::Dials;
+use memory::RequestMemory;
 use put_off::PutOff;
 pub use tasks::{Exit, Stop};
 
@@ -56,7 +58,7 @@ pub struct Limits {
     pub listeners_of_controllers: Vec<u16>,
     /// How long a connection may be silent (`connections.max.idle.ms`).
     pub idle_max: Option<Duration>,
-    /// How much memory frames that have not arrived in full may hold together.
+    /// How much memory partly received frames and pending Produce requests may hold together.
     pub partial_bytes_max: usize,
 }
 
@@ -155,8 +157,7 @@ pub fn serve<M: Machine + 'static>(
         dials: Dials::default(),
         buffers: Buffers::default(),
         glance: Vec::new(),
-        partial_bytes: 0,
-        short_of_memory: Vec::new(),
+        memory: RequestMemory::default(),
         dirty: Vec::new(),
         current: None,
         mover: None,
@@ -201,10 +202,7 @@ struct Shard<M> {
     buffers: Buffers,
     /// Where bytes land that are looked for outside the event loop.
     glance: Vec<u8>,
-    /// Memory held by frames that have not arrived in full.
-    partial_bytes: usize,
-    /// Connections that wait for such memory.
-    short_of_memory: Vec<ConnectionId>,
+    memory: RequestMemory,
     /// Connections that got something to send in this turn.
     dirty: Vec<ConnectionId>,
     /// The connection whose task runs; it needs no waking.
@@ -256,6 +254,7 @@ impl<M: Machine> Shard<M> {
         self.files.be_alone(self.is_alone());
         let result = act(self);
         self.settle();
+        self.account_produces();
         self.wake_timer();
         if !self.put_off.is_empty()
             && let Some(waker) = self.later.take()
@@ -431,6 +430,9 @@ impl<M: Machine> Shard<M> {
     fn on_event(&mut self, event: &Event) {
         if let Event::Fatal { message } = event {
             self.fatal.get_or_insert_with(|| message.clone());
+        }
+        if let Event::ConnectionEvicted { connection, .. } = event {
+            self.remove_connection(*connection);
         }
         if *event == Event::Ready {
             self.files.begin_service();

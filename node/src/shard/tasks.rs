@@ -186,16 +186,29 @@ async fn put_off<M: Machine>(shard: Shared<M>) {
     }
 }
 
+/// Schedules the task again after tokio has polled the sockets. A plain wake would run it dozens of times before that.
+pub(super) fn wake_after_io(context: &mut Context<'_>) {
+    let yielded = pin!(tokio::task::yield_now()).poll(context);
+    assert!(
+        yielded.is_pending(),
+        "the first poll of a yield defers the task"
+    );
+}
+
 /// Feeds timeouts. The clock decides whether one is due, the sleep only when to look.
 async fn timer<M: Machine>(shard: Shared<M>) {
     let far = shard.borrow().clock.to_std(Instant::NEVER);
     let mut sleep = pin!(sleep_until(far.into()));
     poll_fn(|context| -> Poll<()> {
         let mut shard = shard.borrow_mut();
+        let began = shard.clock.instant();
         for _ in 0..TIMEOUTS_MAX {
             let due = shard.machine.deadline().unwrap_or(Instant::NEVER);
             if due <= shard.clock.instant() {
                 shard.turn(Shard::on_timeout);
+                if shard.clock.instant().since(began) >= shard.files.turn_max() {
+                    break;
+                }
                 continue;
             }
             let at = shard.clock.to_std(due);
@@ -206,7 +219,7 @@ async fn timer<M: Machine>(shard: Shared<M>) {
                 return Poll::Pending;
             }
         }
-        context.waker().wake_by_ref();
+        wake_after_io(context);
         Poll::Pending
     })
     .await;
@@ -235,7 +248,7 @@ impl<M: Machine> Shard<M> {
 
     fn drop_silent(&mut self) {
         let idle_max = self.limits.idle_max.unwrap_or(Duration::MAX);
-        let short = !self.short_of_memory.is_empty();
+        let short = !self.memory.short_of_memory.is_empty();
         let mut silent: Vec<ConnectionId> = self
             .connections
             .iter()

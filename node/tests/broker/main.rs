@@ -7,4 +7,5 @@
 
 mod driver;
 mod kills;
+mod memory;
 mod start;

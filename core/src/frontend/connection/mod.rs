@@ -11,7 +11,13 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::{boundary::Output, ids::ConnectionId, request::RequestToken, storage::Frame};
+mod memory;
+
+use self::memory::{Pinned, PinnedMemory};
+use crate::{
+    boundary::Output, config::MemoryBudget, event::Event, ids::ConnectionId, request::RequestToken,
+    storage::Frame,
+};
 
 /// How much request memory may be held.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +61,9 @@ struct Connection {
     bytes: usize,
     /// As many of them as are of Produce requests.
     produce_bytes: usize,
+    /// Memory of responses that have not reached the socket.
+    unsent_bytes: usize,
+    pinned: Pinned,
     next_seq: u64,
     paused: bool,
     closing: bool,
@@ -63,7 +72,7 @@ struct Connection {
 }
 
 impl Connection {
-    const fn new(listener: u16, peer: IpAddr) -> Self {
+    fn new(listener: u16, peer: IpAddr) -> Self {
         Self {
             listener,
             peer,
@@ -71,6 +80,8 @@ impl Connection {
             backlog: VecDeque::new(),
             bytes: 0,
             produce_bytes: 0,
+            unsent_bytes: 0,
+            pinned: Pinned::default(),
             next_seq: 0,
             paused: false,
             closing: false,
@@ -85,6 +96,11 @@ impl Connection {
                     .in_flight
                     .iter()
                     .all(|request| request.produce && !request.is_held))
+    }
+
+    fn account(&mut self, connection: ConnectionId, memory: &mut PinnedMemory) {
+        let bytes = self.bytes - self.produce_bytes + self.unsent_bytes;
+        memory.set(connection, &mut self.pinned, bytes);
     }
 
     fn frames(&self) -> usize {
@@ -114,6 +130,7 @@ pub struct Connections {
     budget: Budget,
     /// Of Produce requests, over all connections.
     total_bytes: usize,
+    memory: PinnedMemory,
 }
 
 impl Connections {
@@ -127,7 +144,40 @@ impl Connections {
             clogged: BTreeSet::new(),
             budget,
             total_bytes: 0,
+            memory: PinnedMemory::new(MemoryBudget::DEFAULT.responses()),
         }
+    }
+
+    pub(super) fn within(memory: MemoryBudget) -> Self {
+        // Reading pauses at half of the share, which leaves room for the frames that are arriving.
+        let budget = Budget {
+            total_bytes: memory.requests() / 2,
+            ..Budget::default()
+        };
+        Self {
+            memory: PinnedMemory::new(memory.responses()),
+            ..Self::new(budget)
+        }
+    }
+
+    /// Closes one connection if the memory budget demands it, and returns it.
+    pub(super) fn evict(&mut self, outputs: &mut VecDeque<Output>) -> Option<ConnectionId> {
+        let (connection, limit) = (self.memory.victim()?, self.memory.limit());
+        self.close(connection, outputs);
+        outputs.push_back(Output::Event(Event::ConnectionEvicted {
+            connection,
+            limit,
+        }));
+        Some(connection)
+    }
+
+    /// Returns how many bytes of records one more Fetch response may hold in memory.
+    pub(super) const fn fetch_allowance(&self) -> usize {
+        self.memory.fetch_allowance()
+    }
+
+    pub(super) const fn produce_bytes(&self) -> usize {
+        self.total_bytes
     }
 
     /// Takes note of a new connection.
@@ -138,7 +188,8 @@ impl Connections {
 
     /// Forgets a connection with everything that waits in it.
     pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        if let Some(gone) = self.connections.remove(&connection) {
+        if let Some(mut gone) = self.connections.remove(&connection) {
+            self.memory.set(connection, &mut gone.pinned, 0);
             self.total_bytes -= gone.produce_bytes;
         }
         self.paused.remove(&connection);
@@ -148,12 +199,16 @@ impl Connections {
 
     /// Notes that all answers so far reached the socket; returns whether that lets the next frame start.
     pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
+        if let Some(state) = self.connections.get_mut(&connection) {
+            state.unsent_bytes = 0;
+            state.account(connection, &mut self.memory);
+        }
         self.clogged.remove(&connection)
     }
 
     /// Forgets a connection, but for the requests that [wait for logs](Self::hold) and the frames behind them.
     pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
-        self.clogged.remove(&connection);
+        self.on_sent(connection);
         match self.connections.get_mut(&connection) {
             Some(state) if !state.in_flight.is_empty() => {
                 state.is_gone = true;
@@ -194,6 +249,7 @@ impl Connections {
         }
         let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
         state.backlog.push_back(frame);
+        state.account(connection, &mut self.memory);
         let over = state.over(&self.budget) || is_too_much;
         if over && !state.paused {
             state.paused = true;
@@ -261,12 +317,15 @@ impl Connections {
             if let Some(Some(frame)) = done.answer
                 && !state.is_gone
             {
-                if frame.memory() >= LARGE_BYTES {
+                let memory = frame.memory();
+                state.unsent_bytes += memory;
+                if memory >= LARGE_BYTES {
                     self.clogged.insert(connection);
                 }
                 outputs.push_back(Output::Send { connection, frame });
             }
         }
+        state.account(connection, &mut self.memory);
         if state.is_gone && state.frames() == 0 {
             self.connections.remove(&connection);
             self.resume(outputs);

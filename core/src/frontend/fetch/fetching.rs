@@ -8,6 +8,7 @@ use crate::{
     replication::{
         FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, Reader, SlotId,
     },
+    storage::Part,
     time::Instant,
 };
 
@@ -60,6 +61,24 @@ impl Sender {
     }
 }
 
+/// What the memory budget allows at the moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Room {
+    /// A response that holds more than this in memory takes no further records.
+    pub(super) response_bytes: usize,
+    pub(super) for_disk_read: bool,
+}
+
+/// How far the read of one partition came.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Progress {
+    Done,
+    /// A disk read is running.
+    Reading,
+    /// A disk read is needed and may not start yet.
+    NoMemory,
+}
+
 /// A Fetch under way.
 #[derive(Debug)]
 pub(super) struct Fetching {
@@ -75,6 +94,8 @@ pub(super) struct Fetching {
     /// The place being read, or to be read next.
     cursor: usize,
     bytes: usize,
+    /// How many of those bytes are in memory rather than file ranges.
+    memory: usize,
     /// Whether there is something that the reader must see in any case.
     is_telling: bool,
     /// Whether the disk was waited for in this round.
@@ -99,6 +120,7 @@ impl Fetching {
             is_noted: false,
             cursor: 0,
             bytes: 0,
+            memory: 0,
             is_telling: false,
             has_waited: false,
         }
@@ -125,6 +147,7 @@ impl Fetching {
     ) {
         self.cursor = 0;
         self.bytes = 0;
+        self.memory = 0;
         self.is_telling = false;
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
@@ -158,40 +181,63 @@ impl Fetching {
         self.cursor += 1;
     }
 
-    /// Reads the place at the cursor; returns false if the disk is needed. `listener` is given where a nearer replica is wanted.
+    /// Reads the partition at the cursor. `listener` is given where a nearer replica is wanted.
     pub(super) fn read_place(
         &mut self,
         services: &mut Services<'_>,
         id: ReadId,
         listener: Option<&str>,
-    ) -> bool {
+        room: Room,
+    ) -> Progress {
         let at = self.cursor;
         let Ok(slot) = self.places[at].slot else {
-            return true;
+            return Progress::Done;
         };
-        match self.grant(services, slot, listener) {
-            Ok(None) => return true,
+        let (limit, settled) = match self.grant(services, slot, listener) {
+            Ok(Some(granted)) => granted,
+            Ok(None) => return Progress::Done,
             Err(code) => {
                 self.refuse(code);
-                return true;
+                return Progress::Done;
             }
-            Ok(Some((limit, settled))) => {
-                self.places[at].limit = limit;
-                let request = ReadRequest {
-                    limit,
-                    settled,
-                    ..self.read_request(at, id)
-                };
-                let (partitions, mut context) = services.partitions();
-                match partitions.read(&mut context, slot, request) {
-                    None => self.refuse(ErrorCode::NotLeaderOrFollower),
-                    Some(ReadOutcome::Pending) => return false,
-                    Some(ReadOutcome::Ready(slice)) => self.fill(services, Ok(slice)),
-                    Some(ReadOutcome::Failed(error)) => self.fill(services, Err(error)),
-                }
-            }
+        };
+        self.places[at].limit = limit;
+        let mut request = ReadRequest {
+            limit,
+            settled,
+            ..self.read_request(at, id)
+        };
+        let (partitions, mut context) = services.partitions();
+        let must_queue = !room.for_disk_read
+            && partitions
+                .get(slot)
+                .is_some_and(|partition| partition.log().needs_disk(&request));
+        if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
+            // The response leaves with what it has: to wait while holding records would defeat the budget.
+            request.max_bytes = 0;
+            self.is_telling = true;
+        } else if must_queue {
+            return Progress::NoMemory;
         }
-        true
+        match partitions.read(&mut context, slot, request) {
+            None => self.refuse(ErrorCode::NotLeaderOrFollower),
+            Some(ReadOutcome::Pending) => return Progress::Reading,
+            Some(ReadOutcome::Ready(slice)) => self.fill(services, Ok(slice)),
+            Some(ReadOutcome::Failed(error)) => self.fill(services, Err(error)),
+        }
+        Progress::Done
+    }
+
+    /// Returns the memory of the records gathered so far plus the buffer for the read at the cursor.
+    pub(super) fn memory_while_reading(&self) -> usize {
+        self.memory + self.read_request(self.cursor, ReadId(0)).buffer_bytes()
+    }
+
+    /// Frees the records before a long poll: the round that ends it reads them again.
+    pub(super) fn drop_records(&mut self) {
+        for place in &mut self.places {
+            place.parts = Vec::new();
+        }
     }
 
     /// Decides on the place at the cursor; returns up to where it is to be read, and below where that is settled.
@@ -201,8 +247,9 @@ impl Fetching {
         slot: SlotId,
         listener: Option<&str>,
     ) -> Result<Option<(i64, i64)>, ErrorCode> {
-        let is_new = !self.is_noted;
         let place = &mut self.places[self.cursor];
+        // A fetch that queued for memory comes here twice.
+        let is_new = !self.is_noted && !std::mem::replace(&mut place.is_noted, true);
         let planted = services.planted;
         let (partitions, mut context) = services.partitions();
         let partition = partitions.get(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -287,6 +334,7 @@ impl Fetching {
                     place.set_positions(partition);
                 }
                 place.bytes = size;
+                self.memory += parts.iter().map(Part::memory).sum::<usize>();
                 place.parts = parts;
                 self.bytes += size;
             }
@@ -361,6 +409,9 @@ impl Fetching {
             settled: partition.high_watermark(),
             ..self.read_request(at, ReadId(0))
         };
+        if partition.log().needs_disk(&request) {
+            return true;
+        }
         let ahead = match partitions.read(&mut context, slot, request) {
             Some(ReadOutcome::Ready(slice)) => slice.size,
             // Whatever else it is, the whole Fetch has to look at it.

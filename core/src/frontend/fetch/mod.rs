@@ -4,6 +4,7 @@
 //! time is over. Each round reads what is due of its session (KIP-227), or everything it names. What a follower's request says of
 //! its copy is noted in the first round only: a request that waits proves nothing new.
 
+mod disk_reads;
 mod fetching;
 mod key;
 mod parked;
@@ -13,7 +14,7 @@ mod respond;
 
 pub(super) use self::parked::ParkedFetches;
 use self::{
-    fetching::{Fetching, Sender},
+    fetching::{Fetching, Progress, Room, Sender},
     key::{Key, TopicKey},
     place::Place,
 };
@@ -117,10 +118,15 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             .wants_near_replica()
             .then(|| frontend.listener_name(fetching.call.token.connection));
         let read = frontend.fetches.new_read();
-        if !fetching.read_place(services, read, listener.as_deref()) {
-            return frontend.fetches.read(id, read, fetching);
+        let room = Room {
+            response_bytes: frontend.connections.fetch_allowance(),
+            for_disk_read: frontend.fetches.disk_reads.has_room(),
+        };
+        match fetching.read_place(services, read, listener.as_deref(), room) {
+            Progress::Done => fetching.next_place(),
+            Progress::Reading => return frontend.fetches.read(id, read, fetching),
+            Progress::NoMemory => return frontend.fetches.enqueue(id, fetching),
         }
-        fetching.next_place();
     }
     if fetching.sender.follower().is_some() && !fetching.first_round_is_over() {
         // What followers told of their log starts may be what a DeleteRecords waits for.
@@ -148,13 +154,16 @@ pub(super) fn on_read(
     read: ReadId,
     result: Result<FetchSlice, ReadError>,
 ) {
-    let Some((id, mut fetching)) = frontend.fetches.take_reader(read) else {
-        return;
-    };
-    fetching.fill(services, result);
-    fetching.has_waited = true;
-    fetching.next_place();
-    advance(frontend, services, id, fetching);
+    if let Some((id, mut fetching)) = frontend.fetches.take_reader(read) {
+        fetching.fill(services, result);
+        fetching.has_waited = true;
+        fetching.next_place();
+        advance(frontend, services, id, fetching);
+    }
+    while let Some((id, mut fetching)) = frontend.fetches.take_admitted() {
+        fetching.has_waited = true;
+        advance(frontend, services, id, fetching);
+    }
 }
 
 /// What is new about a partition.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Fetching, Key};
+use super::{Fetching, Key, disk_reads::DiskReads};
 use crate::{
     ids::ConnectionId,
     log::ReadId,
@@ -19,7 +19,7 @@ pub(in crate::frontend) struct ParkedFetches {
     by_connection: BTreeMap<ConnectionId, u64>,
     by_slot: BTreeMap<SlotId, BTreeSet<u64>>,
     by_session: BTreeMap<i32, u64>,
-    reading: BTreeMap<ReadId, u64>,
+    pub(super) disk_reads: DiskReads,
     deadlines: BTreeSet<(Instant, u64)>,
     next: u64,
     next_read: u64,
@@ -27,14 +27,14 @@ pub(in crate::frontend) struct ParkedFetches {
 
 impl ParkedFetches {
     /// Begins with this many places for sessions.
-    pub(in crate::frontend) const fn new(session_slots: usize) -> Self {
+    pub(in crate::frontend) const fn new(session_slots: usize, read_bytes_max: usize) -> Self {
         Self {
             sessions: FetchSessions::new(session_slots),
             fetches: BTreeMap::new(),
             by_connection: BTreeMap::new(),
             by_slot: BTreeMap::new(),
             by_session: BTreeMap::new(),
-            reading: BTreeMap::new(),
+            disk_reads: DiskReads::new(read_bytes_max),
             deadlines: BTreeSet::new(),
             next: 0,
             next_read: 0,
@@ -79,7 +79,8 @@ impl ParkedFetches {
     }
 
     /// Lets a request wait until there is more to read, or its time is over.
-    pub(super) fn park(&mut self, id: u64, fetching: Fetching) {
+    pub(super) fn park(&mut self, id: u64, mut fetching: Fetching) {
+        fetching.drop_records();
         for slot in fetching.slots() {
             self.by_slot.entry(slot).or_default().insert(id);
         }
@@ -92,8 +93,22 @@ impl ParkedFetches {
 
     /// Lets a request wait for a read.
     pub(super) fn read(&mut self, id: u64, read: ReadId, fetching: Fetching) {
-        self.reading.insert(read, id);
+        self.disk_reads
+            .start(read, id, fetching.memory_while_reading());
         self.put(id, fetching);
+    }
+
+    /// Lets a request wait until there is memory for its read.
+    pub(super) fn enqueue(&mut self, id: u64, fetching: Fetching) {
+        self.disk_reads
+            .enqueue(id, fetching.sender.follower().is_some());
+        self.put(id, fetching);
+    }
+
+    /// Takes the queued request that may read now.
+    pub(super) fn take_admitted(&mut self) -> Option<(u64, Fetching)> {
+        let id = self.disk_reads.admitted()?;
+        Some((id, self.take(id).expect("a queued fetch is stored")))
     }
 
     fn put(&mut self, id: u64, fetching: Fetching) {
@@ -110,6 +125,8 @@ impl ParkedFetches {
         let fetching = self.fetches.remove(&id)?;
         self.by_connection.remove(&fetching.call.token.connection);
         self.deadlines.remove(&(fetching.deadline, id));
+        self.disk_reads
+            .dequeue(id, fetching.sender.follower().is_some());
         for slot in fetching.slots() {
             if let Some(waiting) = self.by_slot.get_mut(&slot) {
                 waiting.remove(&id);
@@ -128,7 +145,7 @@ impl ParkedFetches {
 
     /// Takes the request that a read belongs to.
     pub(super) fn take_reader(&mut self, read: ReadId) -> Option<(u64, Fetching)> {
-        let id = self.reading.remove(&read)?;
+        let id = self.disk_reads.finish(read)?;
         Some((id, self.take(id)?))
     }
 

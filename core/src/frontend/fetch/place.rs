@@ -20,6 +20,8 @@ pub(super) struct Place {
     pub(super) bytes: usize,
     /// Up to where it may be read.
     pub(super) limit: i64,
+    /// Whether the follower's position was recorded.
+    pub(super) is_noted: bool,
 }
 
 impl Place {
@@ -37,6 +39,7 @@ impl Place {
             parts: Vec::new(),
             bytes: 0,
             limit: 0,
+            is_noted: false,
         };
         match slot {
             Ok(_) if is_read_committed => place.response.aborted_transactions = Some(Vec::new()),

@@ -275,13 +275,21 @@ fn bytes_read_by_a_clean_start_do_not_grow_with_the_log() {
 fn what_was_checked_once_is_sent_from_the_file_afterwards() {
     let mut reader = Reader::open(SIZES[0]);
     let is_ranged = |slice: &FetchSlice| matches!(slice.parts[..], [Part::File(_)]);
-    let first = reader.fetch(8);
-    assert!(!is_ranged(&first));
+    let mut verified = |offset| {
+        let before = reader.cost().bytes;
+        let slice = reader.fetch(offset);
+        let read = reader.cost().bytes - before;
+        assert!(
+            read >= slice.size.try_into().unwrap(),
+            "{offset} was not verified"
+        );
+        assert!(is_ranged(&slice), "the buffer is not kept");
+        slice
+    };
+    let first = verified(8);
     let mut offset = first.next_offset;
     while offset < 200 {
-        let slice = reader.fetch(offset);
-        assert!(!is_ranged(&slice), "nobody has seen {offset}");
-        offset = slice.next_offset;
+        offset = verified(offset).next_offset;
     }
     // Again: what begins where the reader is known to be needs only the next header.
     let again = reader.fetch(first.next_offset);

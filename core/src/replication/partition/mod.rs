@@ -4,6 +4,7 @@ mod appending;
 mod duty;
 mod following;
 mod leading;
+pub(super) mod tail_caches;
 mod view;
 mod watermark;
 

@@ -360,6 +360,50 @@ fn half_sent_frames_hold_no_more_memory_than_their_share() {
 }
 
 #[test]
+fn frames_larger_than_the_share_are_received_in_turn() {
+    let dir = tempfile::tempdir().unwrap();
+    let limits = Limits {
+        partial_bytes_max: 1 << 20,
+        ..Limits::default()
+    };
+    let server = Server::start_with(dir.path(), limits);
+    let body = vec![1; 1_500_000];
+    let bytes = frame(ECHO, &body);
+    let mut clients = [(); 4].map(|()| server.connect());
+    for client in &mut clients {
+        client.stream.write_all(&bytes[..10_000]).unwrap();
+    }
+    assert_eq!(server.connect().ask(ECHO, b"small"), b"small");
+    std::thread::scope(|scope| {
+        for client in &mut clients {
+            scope.spawn(|| {
+                client.stream.write_all(&bytes[10_000..]).unwrap();
+                assert!(client.receive().unwrap() == body);
+            });
+        }
+    });
+}
+
+#[test]
+fn sockets_are_polled_between_the_long_turns_of_a_busy_connection() {
+    const TURNS: usize = 120;
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(dir.path());
+    let (mut busy, mut other) = (server.connect(), server.connect());
+    let requests = frame(STALL, &10_u64.to_be_bytes()).repeat(TURNS);
+    busy.stream.write_all(&requests).unwrap();
+    busy.receive().unwrap();
+    let busy = std::thread::spawn(move || (1..TURNS).for_each(|_| drop(busy.receive().unwrap())));
+    let mut served = 0;
+    while !busy.is_finished() {
+        other.ask(ECHO, b"");
+        served += 1;
+    }
+    // A task that only wakes itself runs 61 turns per poll of the sockets.
+    assert!(served > 15, "{served}");
+}
+
+#[test]
 fn connections_beyond_the_limit_wait_for_a_place() {
     let dir = tempfile::tempdir().unwrap();
     let limits = Limits {

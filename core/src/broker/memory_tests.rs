@@ -1,0 +1,174 @@
+//! The memory budget, against clients that send requests and never read.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{
+    Input, Output,
+    tests::{Disk, Host},
+};
+use crate::{
+    event::Event,
+    ids::ConnectionId,
+    protocol::{
+        ClientRequest, KafkaString, encode_request,
+        messages::{
+            FetchRequestData, MetadataRequestData, MetadataRequestTopic,
+            wire::fetch_request::{FetchPartition, FetchTopic},
+        },
+    },
+    storage::{Completion, FileOp, Frame, StorageOp},
+};
+
+const BUDGET: usize = 16 << 20;
+const CLIENTS: u64 = 100;
+const TOPICS: usize = 20;
+
+/// Starts a broker on existing logs of one record each.
+fn restarted(record_bytes: usize) -> Host {
+    let budget = BUDGET.to_string();
+    let settings = [("seedlog.memory.budget.bytes", budget.as_str())];
+    let mut host = Host::start(Disk::default(), 1, &settings);
+    for topic in (0..TOPICS).map(|number| format!("t{number}")) {
+        host.create(&topic);
+        assert_eq!(
+            host.produce(&topic, 1, &[&"x".repeat(record_bytes)]),
+            (0, 0)
+        );
+    }
+    let mut host = Host::start(host.stop(), 2, &settings);
+    // Opens the logs without reading a record.
+    for topic in 0..TOPICS {
+        host.fetch(&format!("t{topic}"), 1);
+    }
+    host
+}
+
+fn fetch_all() -> FetchRequestData {
+    let topic = |number| FetchTopic {
+        topic: KafkaString::from(format!("t{number}")),
+        partitions: vec![FetchPartition::default().with_partition_max_bytes(1 << 20)],
+        ..FetchTopic::default()
+    };
+    FetchRequestData::default()
+        .with_min_bytes(1)
+        .with_topics((0..TOPICS).map(topic).collect())
+}
+
+#[derive(Default)]
+struct Stalled {
+    unsent: BTreeMap<ConnectionId, Frame>,
+    evicted: Vec<u64>,
+    reads_max: usize,
+}
+
+impl Stalled {
+    /// Sends the request from all clients at once, then lets the disk work.
+    fn after(host: &mut Host, version: i16, request: &impl ClientRequest) -> Self {
+        let bytes = encode_request(version, 1, "test", request)
+            .unwrap()
+            .slice(4..);
+        let peer = ([127, 0, 0, 1], 5000).into();
+        for connection in (100..100 + CLIENTS).map(ConnectionId) {
+            host.broker.handle(
+                host.now,
+                Input::Connected {
+                    connection,
+                    peer,
+                    listener: 0,
+                },
+            );
+            host.broker.handle(
+                host.now,
+                Input::Frame {
+                    connection,
+                    bytes: bytes.clone(),
+                },
+            );
+        }
+        let mut seen = Self::default();
+        let mut ops: VecDeque<StorageOp> = VecDeque::new();
+        loop {
+            while let Some(output) = host.broker.poll_output() {
+                match output {
+                    Output::Storage(op) => ops.push_back(op),
+                    Output::Send { connection, frame } => {
+                        drop(seen.unsent.insert(connection, frame))
+                    }
+                    Output::Event(Event::ConnectionEvicted { connection, .. }) => {
+                        seen.unsent.remove(&connection);
+                        seen.evicted.push(connection.0);
+                    }
+                    _ => {}
+                }
+            }
+            let reads = ops.iter().filter(|op| matches!(op.op, FileOp::Read { .. }));
+            seen.reads_max = seen.reads_max.max(reads.count());
+            let Some(StorageOp { id, op }) = ops.pop_front() else {
+                return seen;
+            };
+            let result = host.disk.perform(op);
+            host.broker
+                .handle(host.now, Input::Storage(Completion { id, result }));
+        }
+    }
+
+    fn memory(&self) -> usize {
+        self.unsent.values().map(Frame::memory).sum()
+    }
+}
+
+#[test]
+fn cold_fetches_take_turns_on_the_disk_and_get_whole_responses_as_file_ranges() {
+    let stalled = Stalled::after(&mut restarted(100_000), 11, &fetch_all());
+    assert_eq!(
+        stalled.reads_max, 2,
+        "an eighth of the budget, at 1 MiB each"
+    );
+    assert_eq!(stalled.unsent.len() as u64, CLIENTS);
+    for response in stalled.unsent.values() {
+        assert!(response.len() > TOPICS * 100_000);
+        assert!(response.memory() < 2000);
+    }
+}
+
+#[test]
+fn responses_of_copied_records_shrink_instead_of_evicting() {
+    let mut host = restarted(30_000);
+    for topic in 0..TOPICS {
+        host.produce(&format!("t{topic}"), 1, &[&"y".repeat(50_000)]);
+    }
+    // Only the first batch fits, and so few bytes are copied.
+    let mut request = fetch_all();
+    for topic in &mut request.topics {
+        topic.partitions[0].partition_max_bytes = 30_100;
+    }
+    let stalled = Stalled::after(&mut host, 11, &request);
+    assert_eq!(stalled.unsent.len() as u64, CLIENTS);
+    assert!(stalled.unsent.values().all(|frame| frame.len() > 30_000));
+    assert!(
+        stalled.memory() > 0 && stalled.memory() < BUDGET / 2,
+        "{}",
+        stalled.memory()
+    );
+}
+
+#[test]
+fn oldest_unread_responses_are_evicted_and_other_clients_are_served() {
+    let mut host = restarted(10);
+    let topic =
+        |number| MetadataRequestTopic::default().with_name(Some(format!("{number:0200}").into()));
+    let request = MetadataRequestData::default()
+        .with_allow_auto_topic_creation(false)
+        .with_topics(Some((0..1000).map(topic).collect()));
+    let stalled = Stalled::after(&mut host, 9, &request);
+    assert!(stalled.memory() <= BUDGET / 4);
+    assert!(stalled.unsent.len() > 10 && stalled.evicted.len() > 50);
+    assert!(
+        stalled
+            .evicted
+            .iter()
+            .copied()
+            .eq(100..100 + stalled.evicted.len() as u64)
+    );
+    assert_eq!(host.ask(9, &request).topics.len(), 1000);
+}

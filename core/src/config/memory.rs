@@ -1,0 +1,46 @@
+//! The broker-wide memory budget and its shares.
+
+use super::{Layers, OverrideMap, StaticConfig};
+
+/// How much memory the broker spends on data in transit: `seedlog.memory.budget.bytes`.
+///
+/// The shares are fixed, because one use frees another: Produce requests complete only after followers got their Fetch responses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryBudget {
+    bytes: usize,
+}
+
+impl MemoryBudget {
+    const PROPERTY: &str = "seedlog.memory.budget.bytes";
+    pub(crate) const DEFAULT: Self = Self { bytes: 256 << 20 };
+
+    /// Reads the budget from a node's settings.
+    #[must_use]
+    pub fn of(settings: &StaticConfig) -> Self {
+        let none = OverrideMap::new();
+        let set = Layers::new(settings, &none, &none).broker_number(Self::PROPERTY);
+        let bytes = set.and_then(|bytes| usize::try_from(bytes).ok());
+        bytes.map_or(Self::DEFAULT, |bytes| Self { bytes })
+    }
+
+    /// Returns the share for partly received frames and for Produce requests that await their response.
+    #[must_use]
+    pub const fn requests(self) -> usize {
+        self.bytes / 2
+    }
+
+    /// Returns the share for unsent responses and for pending requests other than Produce.
+    pub(crate) const fn responses(self) -> usize {
+        self.bytes / 4
+    }
+
+    /// Returns the share for fetches that are reading from disk.
+    pub(crate) const fn reads(self) -> usize {
+        self.bytes / 8
+    }
+
+    /// Returns the share for the tail caches of all partitions.
+    pub(crate) const fn tail_caches(self) -> usize {
+        self.bytes / 8
+    }
+}

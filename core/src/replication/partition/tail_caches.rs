@@ -1,0 +1,25 @@
+//! The limit on the tail caches of all partitions together.
+
+use super::Partition;
+
+/// Each cache has its own limit, but a slow follower fills those of all its partitions.
+#[derive(Debug)]
+pub(crate) struct TailCaches {
+    limit: usize,
+    bytes: usize,
+}
+
+impl TailCaches {
+    pub(crate) const fn new(limit: usize) -> Self {
+        Self { limit, bytes: 0 }
+    }
+
+    /// Accounts for a step before which the partition cached `before` bytes, and drops its cache if that no longer fits.
+    pub(crate) fn update(&mut self, partition: &mut Partition, before: usize, is_gone: bool) {
+        self.bytes -= before;
+        if is_gone || self.bytes + partition.log.tail_cache_bytes() > self.limit {
+            partition.log.drop_tail_cache();
+        }
+        self.bytes += partition.log.tail_cache_bytes();
+    }
+}
