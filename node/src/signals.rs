@@ -51,4 +51,4 @@ impl StopSignals {
 }
 
 /// Signals so close to each other are one wish: shells and supervisors send several, to the process and to its group.
-const SAME_WITHIN: Duration = Duration::from_millis(250);
+pub(crate) const SAME_WITHIN: Duration = Duration::from_millis(250);

@@ -153,7 +153,7 @@ pub enum AddressError {
         text: Box<str>,
     },
     /// The host is missing, or an IPv6 address has no brackets.
-    #[error("\"{text}\" has no usable host; write localhost:9092 or [::1]:9092")]
+    #[error("\"{text}\" has no valid host; expected a form such as localhost:9092 or [::1]:9092")]
     Host {
         /// What was given.
         text: Box<str>,

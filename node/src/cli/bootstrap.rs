@@ -4,9 +4,9 @@ use std::{io, time::Duration};
 
 use seedlog_core::{
     client::{
-        Address, Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ClientConfig, Cluster,
+        Address, Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ClientConfig, RequestError,
     },
-    ids::TopicName,
+    ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
 use tokio::{runtime, time};
@@ -16,7 +16,7 @@ use crate::client::{Driver, Happening};
 /// Where to find the cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Bootstrap {
-    /// Brokers to begin with, as HOST:PORT[,HOST:PORT]…; one is enough
+    /// Bootstrap brokers, as comma-separated HOST:PORT pairs; one is enough
     #[arg(
         short = 'b',
         long,
@@ -25,7 +25,7 @@ pub(super) struct Bootstrap {
         value_parser = servers
     )]
     pub(super) bootstrap_server: Servers,
-    /// How long to wait for the cluster, in milliseconds; 10000 when left out
+    /// How long to wait for the cluster, in milliseconds [default: 10000]
     #[arg(long, value_name = "MS")]
     pub(super) timeout_ms: Option<u64>,
 }
@@ -53,7 +53,7 @@ fn servers(text: &str) -> Result<Servers, String> {
 pub(super) enum CommandError {
     /// Nobody answered.
     #[error(
-        "no broker answered at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server",
+        "no broker responded at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server",
         because(.last)
     )]
     Unreachable {
@@ -62,16 +62,19 @@ pub(super) enum CommandError {
         last: Option<io::Error>,
     },
     /// The cluster answered too late or not at all.
-    #[error("{0}; give it more time with --timeout-ms")]
+    #[error("{}", admin_error(.0))]
     Admin(AdminError),
+    /// A group or feature call failed.
+    #[error(transparent)]
+    Request(#[from] RequestError),
     /// A broker took an order, and nobody knows what came of it.
     #[error(
-        "a broker of the cluster took the request, but no controller decided on it within {timeout_ms} ms: the change may still happen, so look before you repeat it; `seedlog cluster status` shows how the quorum is"
+        "the controller did not respond within {timeout_ms} ms: the change may still happen, so check before you retry; `seedlog cluster status` shows the quorum"
     )]
     Undecided { timeout_ms: u64 },
     /// Brokers answer, but not for the quorum.
     #[error(
-        "the controller quorum has no leader, or cannot be reached: it did not answer within {timeout_ms} ms"
+        "the controller quorum has no leader, or cannot be reached: no response within {timeout_ms} ms"
     )]
     NoQuorum { timeout_ms: u64 },
     /// A topic is missing.
@@ -79,6 +82,13 @@ pub(super) enum CommandError {
         "topic \"{topic}\" does not exist; see `seedlog topic list`, or create it with `seedlog topic create {topic}`"
     )]
     NoTopic { topic: TopicName },
+    /// A partition is missing.
+    #[error("topic \"{topic}\" has no partition {missing}; it has {count}, numbered from 0")]
+    NoPartition {
+        topic: TopicName,
+        missing: i32,
+        count: usize,
+    },
     /// A topic went away.
     #[error("topic \"{topic}\" was deleted")]
     Deleted { topic: TopicName },
@@ -91,6 +101,15 @@ pub(super) enum CommandError {
     /// Something that only this command knows.
     #[error("{0}")]
     Said(Box<str>),
+}
+
+fn admin_error(error: &AdminError) -> String {
+    match error {
+        AdminError::TimedOut(_) | AdminError::Unanswered => {
+            format!("{error}; see `seedlog cluster status`, or raise --timeout-ms")
+        }
+        AdminError::Unsupported(_) | AdminError::Unencodable => error.to_string(),
+    }
 }
 
 fn because(error: &Option<io::Error>) -> String {
@@ -129,19 +148,44 @@ impl Bootstrap {
         })
     }
 
-    /// Describes a topic that must exist.
-    pub(super) async fn existing(&self, topic: &TopicName) -> Result<Cluster, CommandError> {
+    /// Returns the given partitions of a topic, or all if none is given. Fails unless they exist.
+    pub(super) async fn partitions(
+        &self,
+        topic: &TopicName,
+        indexes: &[i32],
+    ) -> Result<Vec<TopicPartition>, CommandError> {
         let topics = Some(vec![topic.clone()]);
         let told = self.call(AdminCall::DescribeTopics { topics }).await?;
         let AdminAnswer::Cluster(cluster) = told.answer else {
             return Err(unexpected());
         };
         let topic = topic.clone();
-        match cluster.topic(&topic).map(|known| known.error) {
-            Some(ErrorCode::None) => Ok(cluster),
-            None | Some(ErrorCode::UnknownTopicOrPartition) => Err(CommandError::NoTopic { topic }),
-            Some(error) => Err(CommandError::Topic { topic, error }),
+        let all = match cluster
+            .topic(&topic)
+            .map(|known| (known.error, &known.partitions))
+        {
+            Some((ErrorCode::None, all)) => all,
+            None | Some((ErrorCode::UnknownTopicOrPartition, _)) => {
+                return Err(CommandError::NoTopic { topic });
+            }
+            Some((error, _)) => return Err(CommandError::Topic { topic, error }),
+        };
+        if let Some(&missing) = indexes.iter().find(|index| !all.contains_key(index)) {
+            return Err(CommandError::NoPartition {
+                topic,
+                missing,
+                count: all.len(),
+            });
         }
+        let chosen = all
+            .keys()
+            .filter(|index| indexes.is_empty() || indexes.contains(index));
+        Ok(chosen
+            .map(|&partition| TopicPartition {
+                topic: topic.clone(),
+                partition,
+            })
+            .collect())
     }
 
     pub(super) fn unreachable(&self, last: Option<io::Error>) -> CommandError {
@@ -216,7 +260,7 @@ pub(super) struct Told {
 }
 
 pub(super) fn unexpected() -> CommandError {
-    CommandError::Said("the broker answered another question".into())
+    CommandError::Said("the response does not match the request".into())
 }
 
 /// Runs a command to its end on a runtime of its own.

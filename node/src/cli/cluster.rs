@@ -19,23 +19,31 @@ use seedlog_core::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError, Session, block_on, unexpected},
-    output::complain,
+    features,
+    output::{complain, escaped},
 };
 
 /// Commands about the cluster.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show the controller quorum, the brokers, and the partitions that lack replicas
+    /// Show the brokers, the controller quorum and unhealthy partitions
     ///
-    /// Lag counts records of the metadata log that a replica has not told the leader to hold. A partition is under-replicated
-    /// when a replica is out of sync, under min ISR when acks=all is refused, offline when nobody leads it. When the quorum does not
-    /// answer, the rest is shown as the broker that was asked knows it, and the exit code is 1.
+    /// Lag is the number of metadata log records by which a replica trails the quorum leader. A partition is under-replicated if a
+    /// replica is not in the ISR, under min ISR if acks=all writes are rejected, and offline if it has no leader. If the quorum does not
+    /// respond, the command shows a broker's cached metadata and exits with status 1.
     #[command(after_help = "Example:
   seedlog cluster status --bootstrap-server 127.0.0.1:9092,127.0.0.1:9093")]
     Status(StatusArgs),
+    /// Show the supported and finalized feature levels of each live broker
+    Features(StatusArgs),
+    /// Finalize a rolling upgrade: raise every feature to its highest supported level
+    ///
+    /// Run this once every node runs the new release. It enables that release's features and cannot be undone: older releases can no
+    /// longer run in the cluster.
+    Upgrade(features::UpgradeArgs),
 }
 
-/// Options of `seedlog cluster status`.
+/// Options of `seedlog cluster status` and `seedlog cluster features`.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
@@ -43,8 +51,12 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) fn run(command: &ClusterCommand) -> ExitCode {
-    let ClusterCommand::Status(args) = command;
-    match block_on(status(args)) {
+    let result = match command {
+        ClusterCommand::Status(args) => block_on(status(args)),
+        ClusterCommand::Features(args) => block_on(features::show(&args.bootstrap)),
+        ClusterCommand::Upgrade(args) => block_on(features::upgrade(args)),
+    };
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         // Whoever reads the output has seen enough.
         Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
@@ -135,7 +147,7 @@ async fn min_in_sync(
 }
 
 fn write_brokers(out: &mut impl Write, status: &BrokersStatus) -> io::Result<()> {
-    writeln!(out, "Cluster {}", status.cluster_id)?;
+    writeln!(out, "Cluster {}", escaped(&status.cluster_id))?;
     let fenced = status.brokers.iter().filter(|broker| broker.is_fenced);
     let (count, fenced) = (status.brokers.len(), fenced.count());
     match (fenced, status.lists_fenced) {
@@ -150,9 +162,14 @@ fn write_brokers(out: &mut impl Write, status: &BrokersStatus) -> io::Result<()>
         let rack = broker
             .rack
             .as_ref()
-            .map_or_else(String::new, |rack| format!("\track {rack}"));
+            .map_or_else(String::new, |rack| format!("\track {}", escaped(rack)));
         let standing = if broker.is_fenced { "fenced" } else { "up" };
-        writeln!(out, "\t{}\t{}\t{standing}{rack}", broker.id, broker.address)?;
+        writeln!(
+            out,
+            "\t{}\t{}\t{standing}{rack}",
+            broker.id,
+            escaped(&broker.address)
+        )?;
     }
     Ok(())
 }
@@ -221,6 +238,7 @@ fn write_partitions(
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for (name, topic) in &cluster.topics {
         let needed = needed.get(name).copied().unwrap_or(1);
+        let name = escaped(name);
         for (number, partition) in &topic.partitions {
             total += 1;
             let lacks = lacks(partition, needed);

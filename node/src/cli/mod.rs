@@ -10,6 +10,9 @@ mod bootstrap;
 mod cluster;
 mod consume;
 mod dev;
+mod extended_session;
+mod features;
+mod group;
 mod output;
 mod produce;
 mod start;
@@ -19,7 +22,7 @@ mod troubles;
 /// A Kafka-compatible replicated log in one small binary.
 ///
 /// Try it: run `seedlog dev`, wait for its `ready` line, then `echo hello | seedlog produce -t greetings`, or connect any Kafka
-/// client to the address there.
+/// client to the printed address.
 #[derive(Debug, Parser)]
 #[command(version, arg_required_else_help = true, subcommand_required = true)]
 pub struct Cli {
@@ -29,39 +32,44 @@ pub struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run a broker, or a cluster of several, for development, with no configuration at all
+    /// Run a development broker or cluster without configuration
     ///
-    /// Prints `ready bootstrap=HOST:PORT` when clients can connect, with the addresses of all brokers separated by commas; logs
-    /// go to standard error. Ctrl-C stops it in good order; what was produced is there again at the next start.
+    /// Prints `ready bootstrap=HOST:PORT[,HOST:PORT...]` when clients can connect, and logs to standard error. Ctrl-C shuts down
+    /// cleanly. Data persists across restarts.
     #[command(after_help = "Examples:
   seedlog dev
   seedlog dev --brokers 3 --listen 127.0.0.1:0 --data /tmp/three")]
     Dev(DevArgs),
-    /// Run a broker with Kafka's configuration file
+    /// Run a broker from a Kafka server.properties file
     ///
-    /// No format step is needed. Settings that Kafka does not know are reported with the name that may have been meant; settings
-    /// that this release does not support are refused when ignoring them would be dangerous.
+    /// No format step is needed. Unknown properties are logged with the closest known name. Unsupported properties are rejected if
+    /// ignoring them would be unsafe.
     Start(StartArgs),
-    /// Look at the cluster: who leads the quorum, which brokers are up, which partitions lack replicas
+    /// Show cluster status and feature levels, and finalize an upgrade
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Create, list, describe and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
+    /// List, describe and delete consumer groups, and reset their offsets
+    #[command(subcommand)]
+    Group(group::GroupCommand),
     /// Write lines from standard input to a topic, one record per line
     ///
-    /// The lines of a partition keep their order. Ends when the input ends, after everything was confirmed. Exit code 0 says that
-    /// every record was written, 1 that some were not or perhaps not; the summary on standard error counts them. With --acks 0,
-    /// code 0 says only that everything was sent.
+    /// Records keep their order within a partition. With --acks all the producer is idempotent if the cluster supports it, so retries
+    /// write no duplicates. Exits with status 0 once every record is acknowledged (with --acks 0: sent), and otherwise with status 1.
+    /// A summary goes to standard error.
     #[command(after_help = "Examples:
   echo hello | seedlog produce -t greetings
   seedlog produce -t orders --key-separator : --compression-type zstd < orders.txt")]
     Produce(produce::ProduceArgs),
-    /// Write records of a topic to standard output, one line per record
+    /// Write the records of one or more topics to standard output, one line per record
     ///
-    /// Without --from-beginning, --offset or --timestamp it shows what is written from now on. Ctrl-C ends it.
+    /// Starts at the end of each partition by default, and runs until Ctrl-C. With --group it resumes from the group's offsets, commits
+    /// only records that it has written to standard output, and leaves the group when it exits.
     #[command(after_help = "Examples:
   seedlog consume -t greetings --from-beginning --exit-at-end
+  seedlog consume -t orders,refunds --group billing --from-beginning --print-topic
   seedlog consume -t orders -p 0 --offset 42 -n 1 --print-key --print-headers --print-timestamp")]
     Consume(consume::ConsumeArgs),
 }
@@ -69,14 +77,13 @@ enum Command {
 /// Options of `seedlog dev`.
 #[derive(Debug, clap::Args)]
 pub struct DevArgs {
-    /// How many brokers to run in this process; new topics get 3 replicas and need 2 in sync where there are so many
+    /// The number of brokers in this process; with 3 or more, topics default to 3 replicas and min.insync.replicas=2
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=BROKERS_MAX))]
     brokers: u16,
-    /// Where to listen; port 0 lets the system choose one. Further brokers take the ports that follow, their controllers those
-    /// after these
+    /// The listen address; port 0 picks free ports. Further brokers, then the controllers, use the following ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092", value_parser = listen_address)]
     listen: String,
-    /// Where to keep the data; remove the folder to start afresh
+    /// The data directory; delete it to start empty
     #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_folder)]
     data: String,
 }
@@ -87,7 +94,7 @@ pub struct StartArgs {
     /// The configuration file, with Kafka's property names
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// A setting that wins over the file; may be given several times
+    /// A property that overrides the file; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE")]
     overrides: Vec<String>,
 }
@@ -109,9 +116,7 @@ fn listen_address(text: &str) -> Result<String, &'static str> {
 fn data_folder(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     if text.is_empty() || text.contains(',') {
-        return Err(
-            "expected the name of one folder; a comma would separate several in Kafka's log.dirs",
-        );
+        return Err("expected one directory, without a comma (the separator in log.dirs)");
     }
     Ok(text.to_owned())
 }
@@ -124,7 +129,20 @@ pub fn main() -> ExitCode {
         Command::Start(args) => start::run(&args),
         Command::Cluster(command) => cluster::run(&command),
         Command::Topic(command) => topic::run(&command),
+        Command::Group(command) => group::run(&command),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::*;
+
+    #[test]
+    fn argument_definitions_are_consistent() {
+        Cli::command().debug_assert();
     }
 }

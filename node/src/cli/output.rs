@@ -1,24 +1,74 @@
-//! What commands tell whoever runs them. Nobody has to listen: a closed stream changes neither what a command does nor how it ends.
+//! Messages and tables. A closed stream changes neither what a command does nor its exit status.
 
 use std::{
     fmt::Display,
     io::{self, Write as _},
 };
 
-/// Says on standard error what is wrong.
+/// Writes an error to standard error.
 pub(super) fn complain(what: impl Display) {
     remark(format_args!("seedlog: {what}"));
 }
 
-/// Writes a line to standard error.
+/// Writes an escaped line to standard error.
 pub(super) fn remark(line: impl Display) {
-    let _ = writeln!(io::stderr(), "{line}");
+    let _ = writeln!(io::stderr(), "{}", escaped(line));
 }
 
-/// Writes a line to standard output.
+/// Writes an escaped line to standard output.
 pub(super) fn print(line: impl Display) -> io::Result<()> {
-    match writeln!(io::stdout(), "{line}") {
+    match writeln!(io::stdout(), "{}", escaped(line)) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         written => written,
     }
+}
+
+/// Writes aligned columns to standard output. An empty cell becomes `-`.
+pub(super) fn print_table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> io::Result<()> {
+    /// One very long name must not pad every row.
+    const WIDTH_MAX: usize = 80;
+    let cell = |text: String| {
+        if text.is_empty() {
+            "-".to_owned()
+        } else {
+            escaped(text)
+        }
+    };
+    let mut lines = vec![header.map(str::to_owned)];
+    lines.extend(rows.into_iter().map(|row| row.map(cell)));
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let widest = lines.iter().map(|line| line[column].chars().count()).max();
+        widest.unwrap_or_default().min(WIDTH_MAX)
+    });
+    lines.iter().try_for_each(|line| {
+        let cells: Vec<String> = line
+            .iter()
+            .zip(widths)
+            .map(|(text, width)| format!("{text:width$}"))
+            .collect();
+        print(cells.join("  ").trim_end())
+    })
+}
+
+/// Returns the table cell of a value that may be unknown.
+pub(super) fn cell(value: Option<impl Display>) -> String {
+    value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Escapes the characters with which a name could forge lines or columns, control the terminal or reorder text.
+pub(super) fn escaped(text: impl Display) -> String {
+    let mut safe = String::new();
+    for character in text.to_string().chars() {
+        if character.is_control()
+            || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        {
+            safe.extend(character.escape_default());
+        } else {
+            safe.push(character);
+        }
+    }
+    safe
 }

@@ -2,7 +2,10 @@
 
 use std::{fmt::Display, process::ExitCode};
 
-use super::{StartArgs, output::complain};
+use super::{
+    StartArgs,
+    output::{complain, remark},
+};
 use crate::{
     config::NodeConfig,
     logging,
@@ -27,7 +30,11 @@ pub(super) fn run_node(config: &NodeConfig) -> ExitCode {
 
 /// Says why the settings do not do.
 pub(super) fn refused(error: impl Display) -> ExitCode {
-    complain(error);
+    // A configuration error lists its problems on indented lines.
+    let text = error.to_string();
+    let mut lines = text.split("\n  ");
+    complain(lines.next().unwrap_or_default());
+    lines.for_each(|line| remark(format_args!("  {line}")));
     ExitCode::from(USAGE)
 }
 

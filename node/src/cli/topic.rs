@@ -18,7 +18,7 @@ use seedlog_core::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, unexpected},
-    output::{complain, print},
+    output::{complain, escaped, print},
 };
 
 /// Commands about topics.
@@ -26,14 +26,14 @@ use super::{
 pub(super) enum TopicCommand {
     /// Create topics
     ///
-    /// Without --partitions and --replication-factor the broker's defaults hold (num.partitions,
+    /// Without --partitions and --replication-factor the broker's defaults apply (num.partitions,
     /// default.replication.factor).
     #[command(after_help = "Example:
   seedlog topic create orders --partitions 6 --config retention.ms=86400000")]
     Create(CreateArgs),
     /// List all topics, one per line
     List(ListArgs),
-    /// Describe topics: partitions, leaders, replicas, settings
+    /// Describe topics: partitions, leaders, replicas, ISR and configs
     Describe(DescribeArgs),
     /// Delete topics and all their records
     Delete(DeleteArgs),
@@ -45,7 +45,7 @@ pub(super) struct Names {
     /// The topics
     #[arg(value_name = "TOPIC")]
     names: Vec<String>,
-    /// A topic, as Kafka's tools name it; may be given several times
+    /// A topic, as in Kafka's tools; repeatable
     #[arg(short = 't', long = "topic", value_name = "TOPIC")]
     more: Vec<String>,
 }
@@ -64,7 +64,7 @@ impl Names {
         let topics = self.topics();
         if topics.is_empty() {
             return Err(CommandError::Said(
-                "name a topic, for example `seedlog topic create orders`".into(),
+                "no topic given; add its name to the command".into(),
             ));
         }
         Ok(topics)
@@ -76,16 +76,16 @@ impl Names {
 pub(super) struct CreateArgs {
     #[command(flatten)]
     names: Names,
-    /// How many partitions each topic has
+    /// The number of partitions
     #[arg(long, value_name = "N")]
     partitions: Option<i32>,
-    /// On how many brokers each partition is kept
+    /// The number of replicas of each partition
     #[arg(long, value_name = "N")]
     replication_factor: Option<i16>,
-    /// A setting of the topic; may be given several times
+    /// A topic config; repeatable
     #[arg(long = "config", value_name = "NAME=VALUE", value_parser = setting)]
     configs: Vec<(String, String)>,
-    /// Succeed if a topic exists already
+    /// Succeed if a topic already exists
     #[arg(long)]
     if_not_exists: bool,
     #[command(flatten)]
@@ -95,7 +95,7 @@ pub(super) struct CreateArgs {
 /// Options of `seedlog topic list`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
-    /// Leave out the cluster's own topics
+    /// Omit internal topics such as __consumer_offsets
     #[arg(long)]
     exclude_internal: bool,
     #[command(flatten)]
@@ -192,7 +192,7 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
                 } else {
                     all = false;
                     complain(format_args!(
-                        "topic {name} exists already; --if-not-exists accepts that"
+                        "topic {name} already exists; use --if-not-exists to ignore this"
                     ));
                 }
             }
@@ -211,7 +211,7 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
     let mut out = io::stdout().lock();
     for (name, topic) in &cluster.topics {
         if !(args.exclude_internal && topic.is_internal) {
-            writeln!(out, "{name}")?;
+            writeln!(out, "{}", escaped(name))?;
         }
     }
     Ok(true)
@@ -270,7 +270,7 @@ fn write_described(
             Some(Err(error)) => format!("({error})"),
             None => String::new(),
         };
-        write_topic(out, name, topic, &own)?;
+        write_topic(out, &escaped(name), topic, &escaped(own))?;
     }
     Ok(all)
 }
@@ -278,7 +278,7 @@ fn write_described(
 /// Writes what Kafka's own tool writes, so that scripts that read it still work.
 fn write_topic(
     out: &mut impl Write,
-    name: &TopicName,
+    name: &str,
     topic: &TopicMetadata,
     own: &str,
 ) -> io::Result<()> {
@@ -298,7 +298,7 @@ fn write_topic(
 
 fn write_partition(
     out: &mut impl Write,
-    name: &TopicName,
+    name: &str,
     number: i32,
     partition: &PartitionMetadata,
 ) -> io::Result<()> {
@@ -349,7 +349,7 @@ async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
                 } else {
                     all = false;
                     complain(format_args!(
-                        "topic {name} does not exist; --if-exists accepts that"
+                        "topic {name} does not exist; use --if-exists to ignore this"
                     ));
                 }
             }
@@ -363,7 +363,7 @@ async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
 fn refused(name: &TopicName, error: &ApiError) -> bool {
     if error.code == ErrorCode::RequestTimedOut {
         complain(format_args!(
-            "topic {name}: no controller decided in time, and the change may still happen ({error})"
+            "topic {name}: the controller did not respond in time, and the change may still happen ({error})"
         ));
     } else {
         complain(format_args!("topic {name}: {error}"));

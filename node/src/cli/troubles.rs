@@ -17,9 +17,7 @@ impl Troubles {
     /// Says that a broker cannot be connected to, and why, unless that is known.
     pub(super) fn tell(&mut self, to: &Address, error: io::Error) {
         if self.told.insert(to.clone(), error.kind()) != Some(error.kind()) {
-            complain(format_args!(
-                "cannot connect to {to}: {error}; trying again"
-            ));
+            complain(format_args!("cannot connect to {to}: {error}; retrying"));
         }
         self.last = Some(error);
     }

@@ -5,6 +5,9 @@
     reason = "what these helpers cannot get is the failure of the test that asked"
 )]
 
+mod failover;
+mod groups;
+mod running;
 mod slow_broker;
 
 use std::{
@@ -14,6 +17,7 @@ use std::{
     thread,
 };
 
+use seedlog_core::batch::BatchHeader;
 use seedlog_test_support::{broker::Process, paths::temp_dir};
 use tempfile::TempDir;
 
@@ -21,7 +25,7 @@ use tempfile::TempDir;
 struct Broker {
     _process: Process,
     address: String,
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl Broker {
@@ -31,7 +35,7 @@ impl Broker {
         Self {
             address: process.address().to_string(),
             _process: process,
-            _data: data,
+            data,
         }
     }
 
@@ -255,4 +259,40 @@ fn reading_fails_when_the_topic_is_deleted_even_if_another_one_takes_its_name() 
     let text = errors(&output);
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert!(text.contains("topic \"t\" was deleted"), "{text}");
+}
+
+#[test]
+fn produce_is_idempotent_where_acks_allow() {
+    let broker = Broker::start();
+    for (topic, flags, expected) in [
+        ("a", "", true),
+        ("b", " --acks 1", false),
+        ("c", " --no-idempotence", false),
+    ] {
+        broker.ok(&format!("produce -t {topic} -p 0{flags}"), b"x\n");
+        let segment =
+            std::fs::read(broker.data.path().join(format!("{topic}-0/{:020}.log", 0))).unwrap();
+        assert_eq!(
+            BatchHeader::read(&segment).unwrap().has_producer_id(),
+            expected,
+            "{flags}"
+        );
+    }
+}
+
+#[test]
+fn new_cluster_has_every_feature_at_its_highest_level() {
+    let broker = Broker::start();
+    let table = broker.ok("cluster features", b"");
+    assert!(groups::column(&table, "FEATURE").contains(&"seedlog.metadata.version"));
+    for (supported, finalized) in groups::column(&table, "SUPPORTED")
+        .iter()
+        .zip(groups::column(&table, "FINALIZED"))
+    {
+        assert_eq!(supported.split_once('-').unwrap().1, finalized);
+    }
+    assert_eq!(
+        broker.ok("cluster upgrade", b""),
+        "All features are at their highest level.\n"
+    );
 }

@@ -237,7 +237,7 @@ fn produce_ends_when_a_broker_takes_nothing_while_lines_still_come() {
     let output = process.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     let text = errors(&output);
-    assert!(text.contains("took nothing for 2000 ms"), "{text}");
+    assert!(text.contains("read no data for 2000 ms"), "{text}");
     assert!(writer.thread.join().unwrap().is_err());
 }
 

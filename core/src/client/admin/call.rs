@@ -201,17 +201,17 @@ pub enum AdminAnswer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// `default.api.timeout.ms` passed; with the last error of a broker, if there was one.
-    #[error("no answer within default.api.timeout.ms (last error: {0})")]
+    #[error("timed out (last error: {0})")]
     TimedOut(ErrorCode),
     /// `default.api.timeout.ms` passed while a broker that had taken the request kept silent. An
     /// order may still be carried out: brokers hold it back until there is a controller.
-    #[error("a broker took the request and did not answer it within default.api.timeout.ms")]
+    #[error("the request was sent, but timed out without a response")]
     Unanswered,
     /// The broker does not know the API, or not in a version that can say it.
     #[error("the broker does not support {0}")]
     Unsupported(crate::protocol::ApiKey),
     /// A name is too long for the wire.
-    #[error("the request cannot be written")]
+    #[error("cannot encode the request: a name or value exceeds 32767 bytes")]
     Unencodable,
 }
 

@@ -78,22 +78,22 @@ pub struct FetchAnswer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumeFault {
     /// The broker refuses and will not change its mind.
-    #[error("the broker answers {0}")]
+    #[error("the broker returned {0}")]
     Refused(ErrorCode),
     /// The topic was deleted; another one may have its name by now.
     #[error("the topic was deleted")]
     Deleted,
     /// The log does not hold the position, and `auto.offset.reset` is `none`.
-    #[error("the log does not hold the position")]
+    #[error("the offset is missing or out of range")]
     OutOfRange,
     /// A batch is damaged.
-    #[error("a batch is damaged: {0}")]
+    #[error("corrupt batch: {0}")]
     Damaged(ScanFaultKind),
     /// The records of a batch cannot be unpacked.
-    #[error("a batch cannot be unpacked: {0}")]
+    #[error("cannot decompress a batch: {0}")]
     Unreadable(OpenError),
     /// A record cannot be parsed.
-    #[error("a record is malformed: {0}")]
+    #[error("malformed record: {0}")]
     Malformed(RecordFault),
 }
 

@@ -110,12 +110,12 @@ impl Producer {
         }
         if error == ErrorCode::MessageTooLarge && batch.records.len() > 1 {
             match batch.split(self.config.compression) {
-                Ok(halves) => {
+                Some(halves) => {
                     for half in halves {
                         self.put_back(partition.clone(), half);
                     }
                 }
-                Err(batch) => self.finish(partition, batch, Failure::Refused(error)),
+                None => self.finish(partition, batch, Failure::Refused(error)),
             }
             return;
         }

@@ -50,18 +50,14 @@ impl Sealed {
     }
 
     /// Makes two batches of one that the broker finds too large.
-    pub(super) fn split(self, compression: Compression) -> Result<[Self; 2], Self> {
-        match self.halves(compression) {
-            Some([mut front, mut back]) => {
-                // The halves take over the sequence numbers, so later batches keep theirs.
-                if let Some(stamp) = self.stamp {
-                    front.set_stamp(stamp);
-                    back.set_stamp(stamp.after(&front));
-                }
-                Ok([front, back])
-            }
-            None => Err(self),
+    pub(super) fn split(&self, compression: Compression) -> Option<[Self; 2]> {
+        let [mut front, mut back] = self.halves(compression)?;
+        // The halves take over the sequence numbers, so later batches keep theirs.
+        if let Some(stamp) = self.stamp {
+            front.set_stamp(stamp);
+            back.set_stamp(stamp.after(&front));
         }
+        Some([front, back])
     }
 
     fn halves(&self, compression: Compression) -> Option<[Self; 2]> {

@@ -71,7 +71,7 @@ const RECORD_OVERHEAD_MAX: usize = 5 + 1 + 10 + 5 + 5;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// `buffer.memory` is used up; try again after a report.
-    #[error("buffer.memory is used up by records that are not answered yet")]
+    #[error("buffer.memory is exhausted by unacknowledged records")]
     BufferFull {
         /// The record, given back.
         record: Box<ProduceRecord>,
@@ -126,10 +126,10 @@ pub enum Failure {
     Refused(ErrorCode),
     /// `delivery.timeout.ms` passed; with the last error of the batch or of one before it, if there
     /// was one.
-    #[error("delivery.timeout.ms passed{}", after(.0))]
+    #[error("delivery.timeout.ms expired{}", after(.0))]
     TimedOut(ErrorCode),
     /// The topic or partition did not become known in time.
-    #[error("topic or partition is not known to the cluster ({0})")]
+    #[error("unknown topic or partition ({0})")]
     NoSuchPartition(ErrorCode),
     /// The connection was lost and `retries` is used up.
     #[error("the connection was lost")]
@@ -141,7 +141,7 @@ pub enum Failure {
 
 fn after(error: &ErrorCode) -> String {
     match error {
-        ErrorCode::None => " without an answer".to_owned(),
+        ErrorCode::None => " without a response".to_owned(),
         error => format!(" (last error: {error})"),
     }
 }

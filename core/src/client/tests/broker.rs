@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use super::membership::ScriptedGroup;
 use crate::{
-    batch::{Batch, BatchIter},
+    batch::{Batch, BatchHeader, BatchIter},
     client::Address,
     ids::{Epoch, NodeId, Offset, TopicName, TopicPartition, Uuid},
     protocol::{
@@ -18,10 +19,10 @@ use crate::{
             ApiVersionsResponseData, CreatableTopicResult, CreateTopicsRequestData,
             CreateTopicsResponseData, DeletableTopicResult, DeleteTopicsRequestData,
             DeleteTopicsResponseData, DescribeConfigsRequestData, DescribeConfigsResourceResult,
-            DescribeConfigsResponseData, DescribeConfigsResult, ListOffsetsPartitionResponse,
-            ListOffsetsRequestData, ListOffsetsResponseData, ListOffsetsTopicResponse,
-            MetadataRequestData, MetadataResponseBroker, MetadataResponseData,
-            MetadataResponsePartition, MetadataResponseTopic,
+            DescribeConfigsResponseData, DescribeConfigsResult, InitProducerIdResponseData,
+            ListOffsetsPartitionResponse, ListOffsetsRequestData, ListOffsetsResponseData,
+            ListOffsetsTopicResponse, MetadataRequestData, MetadataResponseBroker,
+            MetadataResponseData, MetadataResponsePartition, MetadataResponseTopic,
         },
         unsupported_api_versions_response,
     },
@@ -61,6 +62,7 @@ pub(super) struct Log {
     pub(super) end: Offset,
     pub(super) leader: i32,
     pub(super) epoch: i32,
+    pub(super) batch_bytes_max: Option<usize>,
 }
 
 impl Log {
@@ -74,6 +76,48 @@ impl Log {
         self.end = next.header().next_offset().unwrap();
         self.batches.push(stored.clone());
         base
+    }
+
+    /// Appends a batch under Kafka's sequence rules.
+    fn produce(&mut self, bytes: &Bytes) -> Result<Offset, ErrorCode> {
+        let new = BatchIter::new(bytes, 0)
+            .with_crc()
+            .next()
+            .unwrap()
+            .unwrap()
+            .header();
+        if self.batch_bytes_max.is_some_and(|max| bytes.len() > max) {
+            return Err(ErrorCode::MessageTooLarge);
+        }
+        let stored = self
+            .batches
+            .iter()
+            .rev()
+            .map(|batch| BatchHeader::read(batch).unwrap());
+        let recent: Vec<_> = stored
+            .filter(|old| new.has_producer_id() && old.producer_id() == new.producer_id())
+            .take(5)
+            .collect();
+        if let Some(last) = recent.first() {
+            if new.producer_epoch() < last.producer_epoch() {
+                return Err(ErrorCode::InvalidProducerEpoch);
+            }
+            let identity = |batch: &BatchHeader<'_>| {
+                (batch.producer_epoch(), batch.base_sequence(), batch.count())
+            };
+            if let Some(original) = recent.iter().find(|old| identity(old) == identity(&new)) {
+                return Ok(original.base_offset());
+            }
+            let expected = if new.producer_epoch() == last.producer_epoch() {
+                last.last_sequence() + 1
+            } else {
+                0
+            };
+            if new.base_sequence() != expected {
+                return Err(ErrorCode::OutOfOrderSequenceNumber);
+            }
+        }
+        Ok(self.append(bytes))
     }
 
     fn read(&self, offset: Offset, max: usize) -> Bytes {
@@ -99,6 +143,9 @@ pub(super) struct Cast {
     pub(super) down: Vec<i32>,
     /// Who takes connections and requests, and does nothing with them.
     pub(super) silent: Vec<i32>,
+    pub(super) group: ScriptedGroup,
+    /// The epoch of new producer ids.
+    pub(super) producer_epoch: i16,
     /// Brokers that metadata omits.
     pub(super) fenced: Vec<i32>,
     /// Brokers that always return this metadata.
@@ -226,7 +273,14 @@ impl Cast {
             RequestBody::DeleteTopics(body) => delete_topics(body, refusal).into(),
             RequestBody::DescribeConfigs(body) => describe_configs(node, body).into(),
             RequestBody::Fetch(body) => return self.fetch(node, (version, id), body, refusal),
-            other => panic!("no answer for {:?}", other.api()),
+            RequestBody::InitProducerId(_) => InitProducerIdResponseData {
+                error_code: refusal.code(),
+                producer_id: id.into(),
+                producer_epoch: self.producer_epoch,
+                ..Default::default()
+            }
+            .into(),
+            other => self.group.respond(node, other, refusal),
         };
         (0, encode_response(version, id, body).unwrap())
     }
@@ -365,10 +419,12 @@ impl Cast {
                     ErrorCode::None => self.led_by(node, &of),
                     refusal => refusal,
                 };
-                let base_offset = match self.logs.get_mut(&of) {
-                    Some(log) if !error.is_error() => log.append(asked.records.as_ref().unwrap()),
-                    _ => -1,
+                let appended = match self.logs.get_mut(&of) {
+                    Some(log) if !error.is_error() => log.produce(asked.records.as_ref().unwrap()),
+                    _ => Err(error),
                 };
+                let (base_offset, error) =
+                    (appended.unwrap_or(-1), appended.err().unwrap_or_default());
                 partitions.push(ProducePartitionResponse {
                     index: asked.index,
                     error_code: error,

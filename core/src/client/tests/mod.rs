@@ -5,5 +5,7 @@ mod broker;
 mod connecting;
 mod consuming;
 mod failover;
+mod idempotence;
+mod membership;
 mod producing;
 mod world;

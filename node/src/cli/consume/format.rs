@@ -7,12 +7,17 @@ use seedlog_core::{
     client::{ConsumedBatch, ConsumedRecord, Header},
 };
 
+use crate::cli::output::escaped;
+
 /// What is printed of a record beside its value.
 #[derive(Debug, clap::Args)]
 pub(super) struct FormatArgs {
     /// Print timestamps
     #[arg(long)]
     print_timestamp: bool,
+    /// Print topic names
+    #[arg(long)]
+    print_topic: bool,
     /// Print partition numbers
     #[arg(long)]
     print_partition: bool,
@@ -25,7 +30,7 @@ pub(super) struct FormatArgs {
     /// Print keys
     #[arg(long)]
     print_key: bool,
-    /// What stands between the parts of a line
+    /// The separator between the fields of a line [default: tab]
     #[arg(
         long,
         value_name = "TEXT",
@@ -33,10 +38,10 @@ pub(super) struct FormatArgs {
         hide_default_value = true
     )]
     key_separator: String,
-    /// What stands for a key or value that is null
+    /// The text printed for a null key or value
     #[arg(long, value_name = "TEXT", default_value = "null")]
     null_literal: String,
-    /// Say nothing but errors on standard error
+    /// Print only errors on standard error
     #[arg(short, long)]
     quiet: bool,
 }
@@ -45,6 +50,7 @@ impl FormatArgs {
     pub(super) fn format(&self) -> Format {
         Format {
             timestamp: self.print_timestamp,
+            topic: self.print_topic,
             partition: self.print_partition,
             offset: self.print_offset,
             headers: self.print_headers,
@@ -63,6 +69,7 @@ impl FormatArgs {
 #[derive(Debug, Default)]
 pub(super) struct Format {
     timestamp: bool,
+    topic: bool,
     partition: bool,
     offset: bool,
     headers: bool,
@@ -86,6 +93,10 @@ impl Format {
                 TimestampType::LogAppendTime => "LogAppendTime",
             };
             write!(out, "{kind}:{}", record.timestamp.as_millis())?;
+            out.write_all(separator)?;
+        }
+        if self.topic {
+            write!(out, "Topic:{}", escaped(&batch.partition.topic))?;
             out.write_all(separator)?;
         }
         if self.partition {

@@ -1,6 +1,8 @@
 //! `seedlog consume`: records become lines on standard output.
 
 mod format;
+mod member;
+mod writer;
 
 use std::{
     collections::BTreeSet,
@@ -11,8 +13,8 @@ use std::{
 
 use seedlog_core::{
     client::{
-        ClientConfig, Cluster, ConsumeFault, ConsumedBatch, Consumer, ConsumerConfig,
-        ConsumerEvent, OffsetReset, StartAt,
+        ClientConfig, ConsumeFault, ConsumedBatch, Consumer, ConsumerConfig, ConsumerEvent,
+        OffsetReset, StartAt,
     },
     ids::{TopicName, TopicPartition},
     time::Timestamp,
@@ -33,19 +35,36 @@ use crate::client::{Driver, Happening};
 /// Options of `seedlog consume`.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg("timeout_ms", |timeout| timeout.help(
-    "How long to wait for the cluster, 10000 when left out, and when given also how long for each next record, in milliseconds"
+    "How long to wait for the cluster, in milliseconds [default: 10000]; if given, also exit after this long without a record"
 )))]
 pub(super) struct ConsumeArgs {
-    /// The topic
-    #[arg(short, long)]
-    topic: String,
-    /// A partition; may be given several times; without it all are read
+    /// A topic; repeatable, or comma-separated
+    #[arg(
+        short,
+        long = "topic",
+        value_name = "TOPIC",
+        required = true,
+        value_delimiter = ','
+    )]
+    topics: Vec<String>,
+    /// Join this consumer group: share the partitions with its members, and resume from its committed offsets
+    #[arg(
+        short,
+        long,
+        conflicts_with_all = ["partitions", "offset", "timestamp"],
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
+    )]
+    group: Option<String>,
+    /// The time without a heartbeat after which the group removes this member, in milliseconds
+    #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
+    session_timeout_ms: u64,
+    /// A partition of each topic; repeatable [default: all]
     #[arg(short, long = "partition", value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partitions: Vec<i32>,
-    /// Begin with the oldest record instead of the next one
+    /// Start at the earliest offset instead of the end; with --group, only where there is no valid committed offset
     #[arg(long)]
     from_beginning: bool,
-    /// Begin at this offset of the partition, or at `earliest` or `latest`
+    /// Start at this offset, or at `earliest` or `latest`
     #[arg(
         short,
         long,
@@ -55,13 +74,13 @@ pub(super) struct ConsumeArgs {
         value_parser = offset
     )]
     offset: Option<Offset>,
-    /// Begin with the first record that is this old or younger, in milliseconds since 1970
+    /// Start at the first record at or after this time, in milliseconds since the Unix epoch
     #[arg(long, value_name = "MS", conflicts_with_all = ["from_beginning", "offset"])]
     timestamp: Option<i64>,
-    /// Stop after this many records
-    #[arg(short = 'n', long, value_name = "N")]
+    /// Exit after this many records
+    #[arg(short = 'n', long, alias = "max", value_name = "N")]
     max_messages: Option<u64>,
-    /// Stop when everything that was there is read
+    /// Exit once every partition has been read to its end
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     #[command(flatten)]
@@ -80,7 +99,7 @@ fn offset(text: &str) -> Result<Offset, String> {
         "latest" => Ok(Offset(StartAt::End)),
         _ => match text.parse() {
             Ok(offset) if offset >= 0 => Ok(Offset(StartAt::Offset(offset))),
-            _ => Err("expected an offset from 0, earliest or latest".to_owned()),
+            _ => Err("expected a non-negative offset, earliest or latest".to_owned()),
         },
     }
 }
@@ -95,27 +114,37 @@ impl ConsumeArgs {
         }
     }
 
-    /// Names the partitions to read, if the topic has them.
-    fn partitions(
-        &self,
-        topic: &TopicName,
-        cluster: &Cluster,
-    ) -> Result<BTreeSet<i32>, CommandError> {
-        let known = cluster.topic(topic).map(|known| &known.partitions);
-        let all: BTreeSet<i32> = known.into_iter().flat_map(|p| p.keys().copied()).collect();
-        if self.partitions.is_empty() {
-            return Ok(all);
+    fn topics(&self) -> BTreeSet<TopicName> {
+        self.topics
+            .iter()
+            .map(|name| TopicName::new(name))
+            .collect()
+    }
+
+    fn consumer_config(&self) -> ConsumerConfig {
+        // An empty partition is known to be at its end only when its first response arrives.
+        let fetch_max_wait_ms = match self.bootstrap.timeout_ms {
+            Some(patience) => u32::try_from(patience / 4).map_or(100, |wait| wait.clamp(1, 100)),
+            None if self.exit_at_end => 100,
+            None => 500,
+        };
+        ConsumerConfig {
+            offset_reset: match self.start() {
+                StartAt::End => OffsetReset::Latest,
+                StartAt::Beginning | StartAt::Timestamp(_) => OffsetReset::Earliest,
+                StartAt::Offset(_) => OffsetReset::None,
+            },
+            fetch_max_wait_ms,
+            ..ConsumerConfig::default()
         }
-        let missing = self.partitions.iter().find(|at| !all.contains(at));
-        match missing {
-            None => Ok(self.partitions.iter().copied().collect()),
-            Some(missing) => {
-                let count = all.len();
-                let text = format!(
-                    "topic \"{topic}\" has no partition {missing}; it has {count}, numbered from 0"
-                );
-                Err(CommandError::Said(text.into()))
-            }
+    }
+
+    fn summarize(&self, records: u64) {
+        if !self.format.is_quiet() {
+            remark(format_args!(
+                "{records} records read from {}",
+                self.topics.join(",")
+            ));
         }
     }
 }
@@ -135,37 +164,21 @@ pub(super) fn run(args: &ConsumeArgs) -> ExitCode {
 }
 
 async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
-    let topic = TopicName::new(&args.topic);
-    let cluster = args.bootstrap.existing(&topic).await?;
-    let partitions = args.partitions(&topic, &cluster)?;
+    let mut reading = BTreeSet::new();
+    for topic in args.topics() {
+        reading.extend(args.bootstrap.partitions(&topic, &args.partitions).await?);
+    }
     let client = ClientConfig {
         allow_auto_create_topics: false,
         ..args.bootstrap.client("consume")?
     };
+    if let Some(group) = &args.group {
+        return member::run(args, group, client).await;
+    }
     let frame_bytes_max = client.response_bytes_max;
-    let start = args.start();
-    // An empty partition is known to be at its end when its first answer comes.
-    let fetch_max_wait_ms = match args.bootstrap.timeout_ms {
-        Some(patience) => u32::try_from(patience / 4).map_or(100, |wait| wait.clamp(1, 100)),
-        None if args.exit_at_end => 100,
-        None => 500,
-    };
-    let config = ConsumerConfig {
-        offset_reset: match start {
-            StartAt::End => OffsetReset::Latest,
-            StartAt::Beginning | StartAt::Timestamp(_) => OffsetReset::Earliest,
-            StartAt::Offset(_) => OffsetReset::None,
-        },
-        fetch_max_wait_ms,
-        ..ConsumerConfig::default()
-    };
-    let mut consumer = Consumer::new(client, config);
-    let mut reading = BTreeSet::new();
-    for partition in partitions {
-        let topic = topic.clone();
-        let partition = TopicPartition { topic, partition };
-        consumer.assign(partition.clone(), start);
-        reading.insert(partition);
+    let mut consumer = Consumer::new(client, args.consumer_config());
+    for partition in &reading {
+        consumer.assign(partition.clone(), args.start());
     }
     let work = Work {
         args,
@@ -213,11 +226,11 @@ impl Work<'_> {
                 // What is there is written before anything else; what is buffered, when nothing is.
                 happening = self.driver.next() => happening,
                 () = idle(self.heard, self.patience) => {
-                    let topic = TopicName::new(&self.args.topic);
-                    if self.driver.machine().is_gone(&topic) {
+                    let mut topics = self.args.topics().into_iter();
+                    if let Some(topic) = topics.find(|topic| self.driver.machine().is_gone(topic)) {
                         ended = Err(CommandError::Deleted { topic });
                     } else if !self.reading.is_empty() {
-                        ended = Err(self.unread());
+                        ended = Err(unread(&self.reading));
                     }
                     break;
                 }
@@ -234,23 +247,8 @@ impl Work<'_> {
             }
         }
         self.out.flush()?;
-        if !self.args.format.is_quiet() {
-            remark(format_args!(
-                "{} records read from {}",
-                self.read, self.args.topic
-            ));
-        }
+        self.args.summarize(self.read);
         ended
-    }
-
-    /// Says which partitions may hold more than was written out.
-    fn unread(&self) -> CommandError {
-        let unread: Vec<_> = self.reading.iter().map(ToString::to_string).collect();
-        let unread = unread.join(", ");
-        let text = format!(
-            "nothing came any more, and these partitions were not read to their end: {unread}; give them more time with --timeout-ms"
-        );
-        CommandError::Said(text.into())
     }
 
     fn happened(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {
@@ -263,30 +261,9 @@ impl Work<'_> {
             ConsumerEvent::EndOfPartition { partition, .. } => {
                 self.reading.remove(&partition);
             }
-            ConsumerEvent::OutOfRange { partition, offset } => {
+            ConsumerEvent::OutOfRange { .. } | ConsumerEvent::Stopped { .. } => {
                 self.out.flush()?;
-                complain(format_args!(
-                    "{partition} does not hold offset {offset} (any more)"
-                ));
-            }
-            ConsumerEvent::Stopped {
-                partition,
-                fault: ConsumeFault::Deleted,
-                ..
-            } => {
-                self.out.flush()?;
-                let topic = partition.topic;
-                return Err(CommandError::Deleted { topic });
-            }
-            ConsumerEvent::Stopped {
-                partition,
-                offset,
-                fault,
-            } => {
-                self.out.flush()?;
-                let at = offset.map_or_else(String::new, |at| format!(" at offset {at}"));
-                let text = format!("cannot read {partition}{at}: {fault}");
-                return Err(CommandError::Said(text.into()));
+                report_fault(event)?;
             }
             ConsumerEvent::Answer(_) | ConsumerEvent::Positioned { .. } => {}
         }
@@ -304,6 +281,46 @@ impl Work<'_> {
         }
         Ok(())
     }
+}
+
+/// Names the partitions that may hold more than was written.
+fn unread(partitions: &BTreeSet<TopicPartition>) -> CommandError {
+    let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
+    let text = format!(
+        "timed out before these partitions were read to their end: {}; see `seedlog cluster status`, or raise --timeout-ms",
+        names.join(", ")
+    );
+    CommandError::Said(text.into())
+}
+
+/// Warns of an out-of-range offset, and fails if a partition has stopped.
+fn report_fault(event: ConsumerEvent) -> Result<(), CommandError> {
+    match event {
+        ConsumerEvent::OutOfRange { partition, offset } => complain(format_args!(
+            "offset out of range: {partition} does not hold offset {offset}"
+        )),
+        ConsumerEvent::Stopped {
+            partition,
+            fault: ConsumeFault::Deleted,
+            ..
+        } => {
+            return Err(CommandError::Deleted {
+                topic: partition.topic,
+            });
+        }
+        ConsumerEvent::Stopped {
+            partition,
+            offset,
+            fault,
+        } => {
+            let at = offset.map_or_else(String::new, |at| format!(" at offset {at}"));
+            return Err(CommandError::Said(
+                format!("cannot read {partition}{at}: {fault}").into(),
+            ));
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Ends when nothing has come for too long.

@@ -50,7 +50,7 @@ enum SetupError {
     #[error(transparent)]
     Bind(#[from] BindError),
     #[error(
-        "--brokers {brokers} needs the ports {first} to {last}, and the last possible one is 65535: choose a lower port"
+        "--brokers {brokers} needs ports {first} to {last}, but the highest port is 65535: choose a lower one with --listen"
     )]
     Ports { brokers: u16, first: u16, last: u32 },
 }
@@ -67,11 +67,11 @@ pub(super) fn check_folder(data: &str, brokers: u16) -> Result<(), String> {
     let wanted = usize::from(brokers);
     match (alone, found) {
         (true, _) if brokers > 1 => Err(format!(
-            "{shown} holds the data of a single broker: run it without --brokers, or choose another folder by --data"
+            "{shown} holds the data of a single broker: run it without --brokers, or choose another directory with --data"
         )),
         (false, 0) => Ok(()),
         (false, found) if found != wanted => Err(format!(
-            "{shown} holds the data of {found} brokers: run it with --brokers {found}, or choose another folder by --data"
+            "{shown} holds the data of {found} brokers: run it with --brokers {found}, or choose another directory with --data"
         )),
         _ => Ok(()),
     }

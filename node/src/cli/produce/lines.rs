@@ -48,7 +48,7 @@ impl Lines {
         self.searched = self.buffer.len();
         if self.searched > self.line_max {
             let (line, max) = (self.count + 1, self.line_max);
-            let text = format!("line {line} is longer than the {max} bytes of a request");
+            let text = format!("line {line} exceeds the request size limit of {max} bytes");
             return Err(CommandError::Said(text.into()));
         }
         if self.ended && !self.buffer.is_empty() {

@@ -14,8 +14,8 @@ use bytes::Bytes;
 use seedlog_core::{
     batch::{Compression, CompressionType},
     client::{
-        Acks, ClientConfig, DeliveryReport, Failure, Header, Outcome, ProduceRecord, Producer,
-        ProducerConfig, SendError,
+        Acks, ClientConfig, DeliveryReport, Failure, Header, Idempotence, Outcome, ProduceRecord,
+        Producer, ProducerConfig, SendError,
     },
     ids::TopicName,
     protocol::ErrorCode,
@@ -38,31 +38,34 @@ pub(super) struct ProduceArgs {
     /// The topic
     #[arg(short, long)]
     topic: String,
-    /// The partition; without it the key decides, and lines without a key are spread
+    /// The partition [default: by the key's hash; records without a key are spread over all]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
-    /// What stands between key and value in each line
+    /// Split each line into key and value at the first occurrence of this text
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
-    /// A header of every record; may be given several times
+    /// A header for every record; repeatable
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
-    /// Whose confirmation to wait for: all replicas in sync (all), the leader (1), nobody (0)
+    /// Required acknowledgements: the ISR (all), the leader (1) or none (0)
     #[arg(long, value_name = "ACKS", default_value = "all", value_parser = acks)]
     acks: Acks,
-    /// How records are compressed: none, gzip, snappy, lz4 or zstd
+    /// Do not use idempotence, so that a retry may duplicate records; implied by --acks 0 and --acks 1
+    #[arg(long)]
+    no_idempotence: bool,
+    /// The compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, value_name = "CODEC", default_value = "none", value_parser = compression)]
     compression_type: CompressionType,
-    /// How long a batch waits to be filled, in milliseconds
+    /// How long a batch waits for more records, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5)]
     linger_ms: u64,
-    /// The size a batch is filled to, in bytes; each partition takes one at a time
+    /// The batch size before compression, in bytes; one batch per partition is in flight
     #[arg(long, value_name = "BYTES", default_value_t = 262_144)]
     batch_size: usize,
-    /// The time after which a record counts as lost, in milliseconds
+    /// How long a record is retried before it is reported as failed, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 120_000)]
     delivery_timeout_ms: u64,
-    /// Say nothing but errors
+    /// Print only errors
     #[arg(short, long)]
     quiet: bool,
     #[command(flatten)]
@@ -127,16 +130,18 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         ..ProducerConfig::default()
     };
     let line_max = config.max_request_size;
+    let producer = if args.acks == Acks::All && !args.no_idempotence {
+        Producer::idempotent(client, config, Idempotence::IfSupported).expect("acks is all")
+    } else {
+        Producer::new(client, config)
+    };
     let headers = args.headers.iter().map(|(name, value)| Header {
         key: Bytes::copy_from_slice(name.as_bytes()),
         value: Some(Bytes::copy_from_slice(value.as_bytes())),
     });
     let work = Work {
         args,
-        driver: Driver::new(
-            Producer::new(client, config),
-            ClientConfig::CONTROL_BYTES_MAX,
-        ),
+        driver: Driver::new(producer, ClientConfig::CONTROL_BYTES_MAX),
         progress: Progress::new(args.quiet),
         topic: TopicName::new(&args.topic),
         headers: headers.collect(),
@@ -176,7 +181,7 @@ impl Work<'_> {
                 happening = self.driver.next() => self.happened(happening)?,
                 // With acks=0 nothing else tells that the broker takes no more.
                 () = unsent.stuck(patience), if ended.is_none() && self.args.acks == Acks::None => {
-                    let text = format!("the broker took nothing for {} ms", patience.as_millis());
+                    let text = format!("the broker read no data for {} ms", patience.as_millis());
                     ended = Some(Ended::Failed(CommandError::Said(text.into())));
                     self.driver.machine_now().0.flush();
                 }
@@ -246,7 +251,7 @@ impl Work<'_> {
                     .position(|window| window == separator.as_bytes());
                 let Some(at) = at else {
                     let text = format!(
-                        "line {}: no key separator {separator:?}; what came before was sent",
+                        "line {}: no key separator {separator:?}; earlier lines were sent",
                         self.next
                     );
                     return Err(CommandError::Said(text.into()));
@@ -271,7 +276,8 @@ impl Work<'_> {
             Happening::Event(report) => match report.outcome {
                 Outcome::Failed(Failure::NoSuchPartition(error)) => Err(self.nowhere(error)),
                 _ => {
-                    self.progress.report(&report);
+                    self.progress
+                        .report(&report, self.driver.machine().is_idempotent());
                     Ok(())
                 }
             },
@@ -289,10 +295,11 @@ impl Work<'_> {
         match (cluster.topic(&topic), self.args.partition) {
             (Some(known), Some(missing)) if !known.error.is_error() => {
                 let count = known.partitions.len();
-                let text = format!(
-                    "topic \"{topic}\" has no partition {missing}; it has {count}, numbered from 0"
-                );
-                CommandError::Said(text.into())
+                CommandError::NoPartition {
+                    topic,
+                    missing,
+                    count,
+                }
             }
             _ if error.is_retriable() => CommandError::NoTopic { topic },
             _ => CommandError::Topic { topic, error },

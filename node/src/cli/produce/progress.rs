@@ -62,9 +62,10 @@ impl Progress {
         self.troubles.tell(to, error);
     }
 
-    pub(super) fn report(&mut self, report: &DeliveryReport) {
+    pub(super) fn report(&mut self, report: &DeliveryReport, is_idempotent: bool) {
         let count = u64::try_from(report.records.len()).unwrap_or(u64::MAX);
-        if report.transmissions > 1 {
+        // The count warns of possible duplicates.
+        if report.transmissions > 1 && !is_idempotent {
             self.repeated += count;
         }
         match report.outcome {
@@ -79,7 +80,7 @@ impl Progress {
             }
             Outcome::Unknown(failure) => {
                 self.unknown += count;
-                self.complain(report, "not confirmed, but perhaps written", &failure);
+                self.complain(report, "not acknowledged, but possibly written", &failure);
             }
         }
     }
@@ -90,7 +91,7 @@ impl Progress {
             self.has_unsent = true;
             self.erase();
             complain(format_args!(
-                "lines are missing: the cluster did not take {bytes} bytes of what was to be sent"
+                "lines are missing: {bytes} bytes could not be sent to the cluster"
             ));
         }
     }

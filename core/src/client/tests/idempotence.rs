@@ -1,0 +1,202 @@
+//! The idempotent producer against a broker that enforces Kafka's sequence rules.
+
+use bytes::Bytes;
+use rand::{Rng, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+
+use super::{
+    broker::{Cast, Mishap, topic_partition},
+    world::World,
+};
+use crate::{
+    batch::Records,
+    client::{
+        Acks, ClientConfig, Failure, Idempotence, Outcome, ProduceRecord, Producer, ProducerConfig,
+    },
+    ids::TopicName,
+    protocol::{ApiKey, ErrorCode},
+};
+
+fn world(mode: Idempotence, delivery_timeout_ms: u64) -> World<Producer> {
+    let cast = Cast::new(&[1, 2], 1);
+    let client = ClientConfig {
+        request_timeout_ms: 300,
+        ..ClientConfig::new(cast.bootstrap(), "test", 1)
+    };
+    // More requests in flight than the broker's window holds.
+    let config = ProducerConfig {
+        batch_size: 125,
+        max_in_flight: 9,
+        delivery_timeout_ms,
+        ..ProducerConfig::default()
+    };
+    World::new(Producer::idempotent(client, config, mode).unwrap(), cast)
+}
+
+fn send(world: &mut World<Producer>, tokens: std::ops::Range<u64>) {
+    for token in tokens {
+        let record = ProduceRecord::new(
+            TopicName::new("t"),
+            Bytes::copy_from_slice(&token.to_be_bytes()),
+            token,
+        );
+        world.machine.send(world.now(), record).unwrap();
+    }
+}
+
+/// Returns the tokens in the log, after checking them against the reports.
+fn checked_log(world: &World<Producer>) -> Vec<u64> {
+    let mut log = Vec::new();
+    for batch in &world.cast.logs[&topic_partition("t", 0)].batches {
+        for record in &Records::open(batch, usize::MAX).unwrap() {
+            log.push(u64::from_be_bytes(
+                record.unwrap().value.unwrap().try_into().unwrap(),
+            ));
+        }
+    }
+    assert!(
+        log.is_sorted_by(|a, b| a < b),
+        "duplicated or reordered: {log:?}"
+    );
+    assert_eq!(world.machine.outstanding(), 0);
+    for report in &world.events {
+        for (token, offset, _) in report.delivered() {
+            assert_eq!(log[usize::try_from(offset).unwrap()], token);
+        }
+        if matches!(report.outcome, Outcome::Failed(_)) {
+            assert!(
+                report
+                    .records
+                    .iter()
+                    .all(|record| !log.contains(&record.token))
+            );
+        }
+    }
+    log
+}
+
+fn run_with_faults(world: &mut World<Producer>, seed: u64, error: ErrorCode) {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    for _ in 0..60 {
+        let mishap = match rng.next_u32() % 14 {
+            0 => Mishap::DoAndHangUp,
+            1 => Mishap::HangUp,
+            2 => Mishap::DoSilently,
+            3 => Mishap::Refuse(ErrorCode::NotLeaderOrFollower),
+            4 => Mishap::Refuse(error),
+            _ => Mishap::DoSlowly(0),
+        };
+        world.cast.mishaps.push_back((ApiKey::Produce, mishap));
+    }
+    // Full batches are then split.
+    world
+        .cast
+        .logs
+        .get_mut(&topic_partition("t", 0))
+        .unwrap()
+        .batch_bytes_max = (seed % 3 == 1).then_some(100);
+    for round in 0..5 {
+        send(world, round * 40..(round + 1) * 40);
+        world.run_for(200);
+    }
+    world.run_for(120_000);
+}
+
+#[test]
+fn retriable_faults_neither_lose_nor_duplicate_nor_reorder() {
+    for seed in 0..60 {
+        let mut world = world(Idempotence::Required, 120_000);
+        run_with_faults(&mut world, seed, ErrorCode::NotEnoughReplicas);
+        assert_eq!(checked_log(&world).len(), 200, "seed {seed}");
+        assert_eq!(
+            world
+                .events
+                .iter()
+                .flat_map(|report| report.delivered())
+                .count(),
+            200,
+            "seed {seed}"
+        );
+    }
+}
+
+#[test]
+fn abandoned_batches_cause_no_duplicates_and_do_not_block_later_ones() {
+    for seed in 0..60 {
+        let mut world = world(Idempotence::Required, 700);
+        run_with_faults(&mut world, seed, ErrorCode::InvalidRecord);
+        world.cast.mishaps.clear();
+        send(&mut world, 200..201);
+        world.run_for(1_000);
+        assert_eq!(checked_log(&world).last(), Some(&200), "seed {seed}");
+    }
+}
+
+#[test]
+fn batches_behind_a_rejected_one_are_renumbered_even_in_the_last_epoch() {
+    for (epoch, ids) in [(0, 1), (i16::MAX, 2)] {
+        let mut world = world(Idempotence::Required, 120_000);
+        world.cast.producer_epoch = epoch;
+        world.cast.mishaps.extend(
+            [
+                Mishap::DoSlowly(0),
+                Mishap::Refuse(ErrorCode::InvalidRecord),
+            ]
+            .map(|mishap| (ApiKey::Produce, mishap)),
+        );
+        send(&mut world, 0..40);
+        world.run_for(5_000);
+        assert_eq!(checked_log(&world), (0..4).chain(8..40).collect::<Vec<_>>());
+        assert_eq!(world.cast.asked(ApiKey::InitProducerId), ids);
+    }
+}
+
+#[test]
+fn producer_id_request_is_retried() {
+    let mut world = world(Idempotence::IfSupported, 120_000);
+    let mishaps = [
+        Mishap::Refuse(ErrorCode::CoordinatorLoadInProgress),
+        Mishap::HangUp,
+        Mishap::DoSilently,
+    ];
+    world
+        .cast
+        .mishaps
+        .extend(mishaps.map(|mishap| (ApiKey::InitProducerId, mishap)));
+    send(&mut world, 0..1);
+    world.run_for(2_000);
+    assert_eq!(checked_log(&world), [0]);
+    assert!(world.machine.is_idempotent());
+}
+
+#[test]
+fn cluster_without_producer_ids_fails_only_required_idempotence() {
+    let run = |mode| {
+        let mut world = world(mode, 120_000);
+        world.cast.caps.insert(ApiKey::InitProducerId.key(), -1);
+        send(&mut world, 0..1);
+        world.run_for(1_000);
+        (checked_log(&world), world.events[0].outcome)
+    };
+    assert_eq!(run(Idempotence::IfSupported).0, [0]);
+    assert_eq!(
+        run(Idempotence::Required).1,
+        Outcome::Failed(Failure::Refused(ErrorCode::UnsupportedVersion))
+    );
+}
+
+#[test]
+fn idempotence_requires_acks_all() {
+    let config = ProducerConfig {
+        acks: Acks::Leader,
+        ..ProducerConfig::default()
+    };
+    assert!(
+        Producer::idempotent(
+            ClientConfig::new(Vec::new(), "test", 1),
+            config,
+            Idempotence::Required
+        )
+        .is_err()
+    );
+}

@@ -1,0 +1,304 @@
+//! `seedlog consume --group`. An offset is committed only after its record was written to standard output.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    process::ExitCode,
+    time::Duration,
+};
+
+use seedlog_core::{
+    client::{ClientConfig, ConsumerEvent, GroupConfig, GroupConsumer, GroupEvent, RequestError},
+    ids::{Offset, TopicPartition},
+    protocol::ErrorCode,
+};
+use tokio::{
+    signal::unix::{Signal, SignalKind, signal},
+    time::{self, Instant},
+};
+
+use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writer::Writer};
+use crate::{
+    cli::{bootstrap::CommandError, output::complain, troubles::Troubles},
+    client::{Driver, Happening},
+};
+
+/// The heartbeat and commit interval: shorter than Kafka's, for quick rebalances and current lag figures.
+const INTERVAL_MS: u64 = 1_000;
+
+/// How soon the group leader notices new partitions.
+const METADATA_MAX_AGE_MS: u64 = 10_000;
+
+/// How long shutdown waits for a write to a blocked standard output.
+const LAST_WRITE: Duration = Duration::from_secs(2);
+
+/// How often timeouts are checked.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The status that a shell reports after SIGTERM.
+const TERMINATED: u8 = 143;
+
+pub(super) async fn run(
+    args: &ConsumeArgs,
+    group: &str,
+    mut client: ClientConfig,
+) -> Result<ExitCode, CommandError> {
+    client.metadata_max_age_ms = METADATA_MAX_AGE_MS;
+    let mut config = GroupConfig::new(group, args.topics());
+    config.session_timeout_ms = args.session_timeout_ms;
+    config.heartbeat_interval_ms = INTERVAL_MS.min(args.session_timeout_ms / 3);
+    config.auto_commit_interval_ms = INTERVAL_MS;
+    let frame_bytes_max = client.response_bytes_max;
+    let mut member = Member {
+        args,
+        group,
+        driver: Driver::new(
+            GroupConsumer::new(client, args.consumer_config(), config),
+            frame_bytes_max,
+        ),
+        format: args.format.format(),
+        writer: Writer::default(),
+        troubles: Troubles::default(),
+        phase: Phase::Starting,
+        progress_at: Instant::now(),
+        failed_commits: BTreeSet::new(),
+    };
+    let mut signals = Signals {
+        interrupt: signal(SignalKind::interrupt())?,
+        terminate: signal(SignalKind::terminate())?,
+    };
+    let result = tokio::select! {
+        biased;
+        status = signals.next() => Ok(status),
+        result = member.read() => result.map(|()| ExitCode::SUCCESS),
+    };
+    let closed = tokio::select! {
+        closed = member.close() => closed,
+        status = signals.repeated() => return Ok(status),
+    };
+    args.summarize(member.writer.written);
+    result.and_then(|status| closed.map(|()| status))
+}
+
+struct Signals {
+    interrupt: Signal,
+    terminate: Signal,
+}
+
+impl Signals {
+    async fn next(&mut self) -> ExitCode {
+        tokio::select! {
+            _ = self.interrupt.recv() => INTERRUPTED.into(),
+            _ = self.terminate.recv() => TERMINATED.into(),
+        }
+    }
+
+    /// Waits for a deliberate second signal: `timeout` and supervisors send two at once, to the process and to its group.
+    async fn repeated(&mut self) -> ExitCode {
+        let start = Instant::now();
+        loop {
+            let status = self.next().await;
+            if start.elapsed() >= crate::signals::SAME_WITHIN {
+                return status;
+            }
+        }
+    }
+}
+
+enum Phase {
+    Starting,
+    /// With the assigned partitions that have not reached their end.
+    Reading(BTreeSet<TopicPartition>),
+    /// Waiting for the last write before the partitions are released.
+    Revoking,
+    Rejoining,
+}
+
+struct Member<'a> {
+    args: &'a ConsumeArgs,
+    group: &'a str,
+    driver: Driver<GroupConsumer>,
+    format: Format,
+    writer: Writer,
+    troubles: Troubles,
+    phase: Phase,
+    progress_at: Instant,
+    /// The partitions whose latest commit failed.
+    failed_commits: BTreeSet<TopicPartition>,
+}
+
+impl Member<'_> {
+    async fn read(&mut self) -> Result<(), CommandError> {
+        let mut tick = time::interval(TICK);
+        tick.set_missed_tick_behavior(time::MissedTickBehavior::Delay);
+        loop {
+            let is_at_end = matches!(&self.phase, Phase::Reading(unread) if unread.is_empty());
+            let is_done = self.remaining() == 0 || (self.args.exit_at_end && is_at_end);
+            let (consumer, _) = self.driver.machine_now();
+            consumer.set_paused(is_done || self.writer.is_full());
+            if self.writer.is_idle() && is_done {
+                return Ok(());
+            }
+            if self.writer.is_idle() && matches!(self.phase, Phase::Revoking) {
+                consumer.release();
+                self.phase = Phase::Rejoining;
+            }
+            tokio::select! {
+                biased;
+                written = self.writer.write_next(), if !self.writer.is_idle() => self.store(written)?,
+                happening = self.driver.next() => match happening {
+                    Happening::Event(event) => self.on_event(event)?,
+                    Happening::CannotConnect { to, error } => self.troubles.tell(&to, error),
+                },
+                _ = tick.tick(), if self.writer.is_idle() => if let Some(result) = self.check_timeout() {
+                    return result;
+                },
+            }
+        }
+    }
+
+    /// Commits what was written and leaves the group.
+    async fn close(&mut self) -> Result<(), CommandError> {
+        self.writer.discard_queued();
+        let mut result = Ok(());
+        if !self.writer.is_idle()
+            && let Ok(written) = time::timeout(LAST_WRITE, self.writer.write_next()).await
+        {
+            result = self.store(written);
+        }
+        let (consumer, now) = self.driver.machine_now();
+        consumer.close(now, self.args.bootstrap.patience_ms());
+        loop {
+            match self.driver.next().await {
+                Happening::Event(GroupEvent::Closed) => break,
+                Happening::Event(event) => {
+                    let handled = self.on_event(event);
+                    result = result.and(handled);
+                }
+                Happening::CannotConnect { .. } => {}
+            }
+        }
+        if self.failed_commits.is_empty() {
+            result
+        } else {
+            Err(self.error("the last offsets were not committed"))
+        }
+    }
+
+    fn remaining(&self) -> u64 {
+        self.args.max_messages.unwrap_or(u64::MAX) - self.writer.accepted
+    }
+
+    fn store(
+        &mut self,
+        written: io::Result<BTreeMap<TopicPartition, Offset>>,
+    ) -> Result<(), CommandError> {
+        let (consumer, _) = self.driver.machine_now();
+        for (partition, offset) in written? {
+            consumer.store_offset(&partition, offset);
+        }
+        self.progress_at = Instant::now();
+        Ok(())
+    }
+
+    /// Returns the command's result if it has waited too long. A rebalance does not count: it may wait for a dead member's session.
+    fn check_timeout(&mut self) -> Option<Result<(), CommandError>> {
+        let consumer = self.driver.machine();
+        if !matches!(self.phase, Phase::Reading(_)) && consumer.has_coordinator() {
+            self.progress_at = Instant::now();
+        }
+        let timeout_ms = match self.phase {
+            Phase::Starting => self.args.bootstrap.patience_ms(),
+            _ => self.args.bootstrap.timeout_ms?,
+        };
+        if self.progress_at.elapsed() < Duration::from_millis(timeout_ms) {
+            return None;
+        }
+        Some(match &self.phase {
+            Phase::Reading(partitions) if partitions.is_empty() => Ok(()),
+            Phase::Reading(partitions) => Err(unread(partitions)),
+            _ => {
+                let cause = consumer.last_error().map_or_else(
+                    || "see `seedlog cluster status`".to_owned(),
+                    ToString::to_string,
+                );
+                Err(self.error(&format!("no coordinator within {timeout_ms} ms: {cause}")))
+            }
+        })
+    }
+
+    fn on_event(&mut self, event: GroupEvent) -> Result<(), CommandError> {
+        match event {
+            GroupEvent::Assigned { offsets, .. } => {
+                self.phase = Phase::Reading(offsets.into_keys().collect());
+                self.progress_at = Instant::now();
+                self.failed_commits.clear();
+            }
+            GroupEvent::Revoked { .. } => {
+                self.writer.discard_queued();
+                self.phase = Phase::Revoking;
+            }
+            GroupEvent::Consumer(event) => self.on_consumer_event(event)?,
+            GroupEvent::Committed { offsets, .. } => self
+                .failed_commits
+                .retain(|partition| !offsets.contains_key(partition)),
+            GroupEvent::CommitFailed { offsets, error } => {
+                complain(self.error(&format!(
+                    "offset commit failed ({error}); records may be delivered again"
+                )));
+                self.failed_commits.extend(offsets.into_keys());
+            }
+            GroupEvent::Failed(error) => {
+                let advice = advice(&error);
+                return Err(self.error(&format!("{error}{advice}")));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn on_consumer_event(&mut self, event: ConsumerEvent) -> Result<(), CommandError> {
+        match event {
+            ConsumerEvent::Batch(batch) => {
+                self.troubles.end();
+                for record in batch
+                    .records
+                    .iter()
+                    .take(usize::try_from(self.remaining()).unwrap_or(usize::MAX))
+                {
+                    self.writer.push(&self.format, &batch, record)?;
+                }
+            }
+            // Without this commit the next owner would start at a later end, and skip the records in between.
+            ConsumerEvent::Positioned {
+                partition, offset, ..
+            } => self.writer.push_position(partition, offset),
+            ConsumerEvent::EndOfPartition { partition, offset } => {
+                if let Phase::Reading(unread) = &mut self.phase {
+                    unread.remove(&partition);
+                }
+                // Transaction markers at the end would otherwise count as lag.
+                self.writer.push_position(partition, offset);
+            }
+            other => report_fault(other)?,
+        }
+        Ok(())
+    }
+
+    fn error(&self, problem: &str) -> CommandError {
+        CommandError::Said(format!("group \"{}\": {problem}", self.group).into())
+    }
+}
+
+fn advice(error: &RequestError) -> &'static str {
+    match error {
+        RequestError::Unsupported(_) => "; upgrade the cluster, or consume without --group",
+        RequestError::Rejected(error) if error.code == ErrorCode::InvalidSessionTimeout => {
+            "; set --session-timeout-ms between the broker's group.min.session.timeout.ms and group.max.session.timeout.ms"
+        }
+        RequestError::Rejected(error) if error.code == ErrorCode::InconsistentGroupProtocol => {
+            "; the other members must be consumers that support the range or roundrobin assignor"
+        }
+        _ => "",
+    }
+}

@@ -1,0 +1,110 @@
+//! `seedlog cluster features` and `seedlog cluster upgrade`.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::{
+    client::{AdminRequest, AdminResponse, BrokerFeatures},
+    controller::records::METADATA_VERSION,
+    ids::NodeId,
+};
+
+use super::{
+    bootstrap::{Bootstrap, CommandError, unexpected},
+    extended_session::ExtendedSession,
+    output::{cell, print, print_table},
+};
+
+/// Options of `seedlog cluster upgrade`.
+#[derive(Debug, clap::Args)]
+pub(super) struct UpgradeArgs {
+    /// Only check that the controller would accept the upgrade
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+async fn describe(
+    session: &mut ExtendedSession<'_>,
+) -> Result<BTreeMap<NodeId, BrokerFeatures>, CommandError> {
+    match session.call(AdminRequest::DescribeFeatures).await? {
+        AdminResponse::Features(brokers) => Ok(brokers),
+        _ => Err(unexpected()),
+    }
+}
+
+pub(super) async fn show(bootstrap: &Bootstrap) -> Result<(), CommandError> {
+    let mut rows = Vec::new();
+    for (broker, features) in describe(&mut ExtendedSession::new(bootstrap)?).await? {
+        if features.supported.is_empty() {
+            rows.push([
+                broker.to_string(),
+                String::new(),
+                String::new(),
+                String::new(),
+            ]);
+        }
+        for (name, range) in features.supported {
+            let finalized = cell(features.finalized.get(&name));
+            rows.push([
+                broker.to_string(),
+                name,
+                format!("{}-{}", range.min, range.max),
+                finalized,
+            ]);
+        }
+    }
+    Ok(print_table(
+        ["BROKER", "FEATURE", "SUPPORTED", "FINALIZED"],
+        rows,
+    )?)
+}
+
+pub(super) async fn upgrade(args: &UpgradeArgs) -> Result<(), CommandError> {
+    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let brokers = describe(&mut session).await?;
+    let newest = brokers.values().max_by_key(|features| features.epoch);
+    let finalized = |name: &str| {
+        newest
+            .and_then(|features| features.finalized.get(name))
+            .copied()
+            .unwrap_or_default()
+    };
+    let mut levels: BTreeMap<String, i16> = BTreeMap::new();
+    for (broker, features) in &brokers {
+        // This also keeps the command from irreversibly upgrading a Kafka cluster.
+        if !features.supported.contains_key(METADATA_VERSION) {
+            let text = format!(
+                "broker {broker} does not report {METADATA_VERSION}; every node must run this Seedlog release first"
+            );
+            return Err(CommandError::Said(text.into()));
+        }
+        // The controller rejects a level that some node does not support.
+        for (name, range) in &features.supported {
+            let level = levels.entry(name.clone()).or_default();
+            *level = range.max.max(*level);
+        }
+    }
+    levels.retain(|name, level| *level > finalized(name));
+    if levels.is_empty() {
+        return Ok(print("All features are at their highest level.")?);
+    }
+    session
+        .call(AdminRequest::UpdateFeatures {
+            levels: levels.clone(),
+            validate_only: args.dry_run,
+        })
+        .await?;
+    let verb = if args.dry_run {
+        "Can upgrade"
+    } else {
+        "Upgraded"
+    };
+    for (name, level) in levels {
+        print(format_args!(
+            "{verb} {name} from level {} to {level}.",
+            finalized(&name)
+        ))?;
+    }
+    Ok(())
+}

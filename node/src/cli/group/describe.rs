@@ -1,0 +1,144 @@
+//! `seedlog group describe`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
+
+use seedlog_core::{
+    client::{GroupDescription, MemberDescription, OffsetSpec},
+    ids::TopicPartition,
+};
+
+use super::{Names, queries::Queries, report};
+use crate::cli::{
+    bootstrap::{Bootstrap, CommandError},
+    output::{cell, print, print_table},
+};
+
+/// Options of `seedlog group describe`.
+#[derive(Debug, clap::Args)]
+#[command(mut_arg("names", |names| names.help("The groups [default: all]")))]
+pub(in crate::cli) struct DescribeArgs {
+    #[command(flatten)]
+    names: Names,
+    /// Show members and their assignments instead of offsets
+    #[arg(long)]
+    members: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+pub(super) async fn run(args: &DescribeArgs) -> Result<bool, CommandError> {
+    let mut queries = Queries::new(&args.bootstrap)?;
+    let mut groups = args.names.groups();
+    if groups.is_empty() {
+        groups.extend(queries.groups().await?.into_keys());
+    }
+    let mut succeeded = true;
+    for (index, group) in groups.iter().enumerate() {
+        if index > 0 {
+            print("")?;
+        }
+        if let Err(error) = describe(&mut queries, group, args.members).await {
+            succeeded &= report(group, error)?;
+        }
+    }
+    Ok(succeeded)
+}
+
+async fn describe(
+    queries: &mut Queries<'_>,
+    group: &str,
+    shows_members: bool,
+) -> Result<(), CommandError> {
+    let GroupDescription {
+        group_type,
+        state,
+        assignor,
+        coordinator,
+        members,
+        ..
+    } = queries.describe(group).await?;
+    let assignor = if assignor.is_empty() { "-" } else { &assignor };
+    print(format_args!(
+        "Group: {group}  Type: {group_type}  State: {state}  Assignor: {assignor}  Members: {}  Coordinator: {coordinator}",
+        members.len()
+    ))?;
+    if shows_members {
+        return Ok(print_members(members)?);
+    }
+    let committed = queries.committed(group).await?;
+    let owners: BTreeMap<&TopicPartition, &MemberDescription> = members
+        .iter()
+        .flat_map(|member| {
+            member
+                .partitions
+                .iter()
+                .map(move |partition| (partition, member))
+        })
+        .collect();
+    let partitions: BTreeSet<TopicPartition> = committed
+        .keys()
+        .chain(owners.keys().copied())
+        .cloned()
+        .collect();
+    // The offsets are worth showing even if a leader does not respond.
+    let ends = queries.log_offsets(&partitions, OffsetSpec::Latest).await;
+    let rows = partitions.iter().map(|partition| {
+        let (offset, owner) = (committed.get(partition), owners.get(partition));
+        let end = ends.as_ref().ok().and_then(|ends| ends.get(partition));
+        [
+            partition.topic.to_string(),
+            partition.partition.to_string(),
+            cell(offset),
+            cell(end),
+            cell(
+                end.zip(offset)
+                    .map(|(end, offset)| end.saturating_sub(*offset)),
+            ),
+            cell(owner.map(|member| &member.member_id)),
+            cell(owner.map(|member| &member.host)),
+            cell(owner.map(|member| &member.client_id)),
+        ]
+    });
+    print_table(
+        [
+            "TOPIC",
+            "PARTITION",
+            "CURRENT-OFFSET",
+            "LOG-END-OFFSET",
+            "LAG",
+            "CONSUMER-ID",
+            "HOST",
+            "CLIENT-ID",
+        ],
+        rows,
+    )?;
+    ends.map(drop).map_err(|_| {
+        CommandError::Said("cannot fetch the log end offsets; see `seedlog cluster status`".into())
+    })
+}
+
+fn print_members(members: Vec<MemberDescription>) -> io::Result<()> {
+    let rows = members.into_iter().map(|member| {
+        let partitions: Vec<String> = member.partitions.iter().map(ToString::to_string).collect();
+        [
+            member.member_id,
+            cell(member.instance_id),
+            member.host,
+            member.client_id,
+            partitions.join(","),
+        ]
+    });
+    print_table(
+        [
+            "CONSUMER-ID",
+            "GROUP-INSTANCE-ID",
+            "HOST",
+            "CLIENT-ID",
+            "ASSIGNMENT",
+        ],
+        rows,
+    )
+}

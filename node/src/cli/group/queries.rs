@@ -1,0 +1,112 @@
+//! The admin calls of the group commands, with typed results.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use seedlog_core::{
+    client::{
+        AdminAnswer, AdminCall, AdminRequest, AdminResponse, GroupDescription, GroupListing,
+        OffsetSpec,
+    },
+    ids::{Offset, TopicName, TopicPartition},
+    protocol::ErrorCode,
+};
+
+use crate::cli::{
+    bootstrap::{Bootstrap, CommandError, Session, unexpected},
+    extended_session::ExtendedSession,
+};
+
+pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
+
+pub(super) struct Queries<'a> {
+    coordinators: ExtendedSession<'a>,
+    leaders: Session<'a>,
+}
+
+impl<'a> Queries<'a> {
+    pub(super) fn new(bootstrap: &'a Bootstrap) -> Result<Self, CommandError> {
+        Ok(Self {
+            coordinators: ExtendedSession::new(bootstrap)?,
+            leaders: bootstrap.session()?,
+        })
+    }
+
+    pub(super) async fn groups(&mut self) -> Result<BTreeMap<String, GroupListing>, CommandError> {
+        match self.coordinators.call(AdminRequest::ListGroups).await? {
+            AdminResponse::Groups(groups) => Ok(groups),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn describe(&mut self, group: &str) -> Result<GroupDescription, CommandError> {
+        let request = AdminRequest::DescribeGroup {
+            group: group.to_owned(),
+        };
+        match self.coordinators.call(request).await? {
+            AdminResponse::Group(description) => Ok(description),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn committed(&mut self, group: &str) -> Result<Offsets, CommandError> {
+        let request = AdminRequest::FetchOffsets {
+            group: group.to_owned(),
+        };
+        match self.coordinators.call(request).await? {
+            AdminResponse::Offsets(offsets) => Ok(offsets),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn commit(
+        &mut self,
+        group: &str,
+        offsets: Offsets,
+    ) -> Result<BTreeMap<TopicPartition, ErrorCode>, CommandError> {
+        let request = AdminRequest::CommitOffsets {
+            group: group.to_owned(),
+            offsets,
+        };
+        match self.coordinators.call(request).await? {
+            AdminResponse::Committed(results) => Ok(results),
+            _ => Err(unexpected()),
+        }
+    }
+
+    /// Looks up an offset in each partition. Deleted, offline and rejected partitions are omitted.
+    pub(super) async fn log_offsets(
+        &mut self,
+        partitions: &BTreeSet<TopicPartition>,
+        spec: OffsetSpec,
+    ) -> Result<Offsets, CommandError> {
+        if partitions.is_empty() {
+            return Ok(Offsets::new());
+        }
+        let mut topics: Vec<TopicName> = partitions
+            .iter()
+            .map(|partition| partition.topic.clone())
+            .collect();
+        topics.dedup();
+        let call = AdminCall::DescribeTopics {
+            topics: Some(topics),
+        };
+        let AdminAnswer::Cluster(cluster) = self.leaders.call(call).await?.answer else {
+            return Err(unexpected());
+        };
+        let online = partitions
+            .iter()
+            .filter(|partition| cluster.leader(partition).is_some());
+        let call = AdminCall::ListOffsets {
+            specs: online.map(|partition| (partition.clone(), spec)).collect(),
+        };
+        let AdminAnswer::Offsets(listed) = self.leaders.call(call).await?.answer else {
+            return Err(unexpected());
+        };
+        let found = listed
+            .into_iter()
+            .filter(|(_, listed)| !listed.error.is_error());
+        Ok(found
+            .map(|(partition, listed)| (partition, listed.offset))
+            .collect())
+    }
+}

@@ -1,0 +1,264 @@
+//! `seedlog consume --group` and `seedlog group`.
+
+use std::{fs::File, thread, time::Duration};
+
+use rustix::process::Signal;
+use seedlog_core::protocol::{KafkaString, messages::ConsumerGroupHeartbeatRequestData};
+use seedlog_test_support::raw::Connection;
+
+use crate::{
+    Broker, command, numbers, run,
+    running::{Running, wait_until},
+};
+
+/// Returns a column of the table in `output`.
+pub(crate) fn column<'a>(output: &'a str, name: &str) -> Vec<&'a str> {
+    let mut rows = output.lines().map(str::split_whitespace);
+    let index = rows
+        .find_map(|mut row| row.position(|cell| cell == name))
+        .unwrap();
+    rows.map(|mut row| row.nth(index).unwrap()).collect()
+}
+
+/// A broker with the numbers from 1 to `count` in the one partition of topic `t`.
+fn filled(count: usize) -> Broker {
+    let broker = Broker::start();
+    broker.ok("topic create t --partitions 1", b"");
+    broker.ok("produce -t t", numbers(count).as_bytes());
+    broker
+}
+
+fn described(broker: &Broker, name: &str) -> String {
+    column(&broker.ok("group describe g", b""), name).join(" ")
+}
+
+fn await_members(broker: &Broker, count: usize) {
+    wait_until("the group is stable", || {
+        let output = run(&broker.address, "group describe g", b"");
+        String::from_utf8_lossy(&output.stdout)
+            .contains(&format!("Stable  Assignor: range  Members: {count}"))
+    });
+}
+
+#[test]
+fn group_resumes_after_the_last_printed_record_and_is_deleted() {
+    let broker = filled(5);
+    let line = "consume -t t -g g --from-beginning";
+    assert_eq!(broker.ok(&format!("{line} -n 2"), b""), "1\n2\n");
+    assert_eq!(
+        broker.ok("group describe", b""),
+        "Group: g  Type: classic  State: Empty  Assignor: -  Members: 0  Coordinator: 1\n\
+         TOPIC  PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG  CONSUMER-ID  HOST  CLIENT-ID\n\
+         t      0          2               5               3    -            -     -\n"
+    );
+    assert_eq!(column(&broker.ok("group list --long", b""), "LAG"), ["3"]);
+    assert_eq!(broker.ok(&format!("{line} -e"), b""), "3\n4\n5\n");
+    assert_eq!(broker.ok(&format!("{line} --timeout-ms 3000"), b""), "");
+    assert_eq!(broker.ok("group delete g", b""), "Deleted group g.\n");
+    assert_eq!(broker.ok("group list", b""), "");
+    broker.ok("group delete --group g --if-exists", b"");
+}
+
+#[test]
+fn group_that_starts_at_the_end_skips_nothing_produced_afterwards() {
+    let broker = filled(3);
+    assert_eq!(broker.ok("consume -t t -g g -e", b""), "");
+    broker.ok("produce -t t", b"later\n");
+    assert_eq!(broker.ok("consume -t t -g g -e", b""), "later\n");
+}
+
+#[test]
+fn members_share_several_topics_and_leave_on_a_signal() {
+    let broker = Broker::start();
+    broker.ok("topic create a b --partitions 2", b"");
+    let produce = || {
+        for target in ["a -p 0", "a -p 1", "b -p 0", "b -p 1"] {
+            broker.ok(&format!("produce -t {target}"), b"x\n");
+        }
+    };
+    let line = "consume -t a,b --from-beginning --print-topic --print-partition --print-offset";
+    // Longer than the test waits: only LeaveGroup hands the partitions over in time.
+    let start = || {
+        Running::start(
+            &broker.address,
+            &format!("{line} -g g --session-timeout-ms 200000"),
+        )
+    };
+    let (mut first, mut second) = (start(), start());
+    let outputs = [first.lines(), second.lines()];
+    await_members(&broker, 2);
+    produce();
+    let mut read = outputs[0].take(2) + &outputs[1].take(2);
+    let members = broker.ok("group describe g --members", b"");
+    assert!(
+        members.contains("a-0,b-0") && members.contains("a-1,b-1"),
+        "{members}"
+    );
+    for line in [
+        "group delete g",
+        "group reset-offsets g -t a --to-earliest --execute",
+    ] {
+        let (status, text) = broker.fails(line, b"");
+        assert!(status == 1 && text.contains("has active members"), "{text}");
+    }
+    assert_eq!(first.stop(Signal::TERM), Some(143));
+    produce();
+    read += &outputs[1].take(4);
+    assert_eq!(second.stop(Signal::INT), Some(130));
+    let sorted = |text: &str| {
+        text.lines()
+            .map(str::to_owned)
+            .collect::<std::collections::BTreeSet<_>>()
+    };
+    assert_eq!(sorted(&read).len(), 8);
+    assert_eq!(
+        sorted(&read),
+        sorted(&broker.ok(&format!("{line} -e"), b""))
+    );
+    assert_eq!(described(&broker, "LAG"), "0 0 0 0");
+    broker.ok("group delete g", b"");
+}
+
+#[test]
+fn blocked_output_keeps_the_session_and_commits_no_unwritten_record() {
+    let broker = filled(300_000);
+    let mut member = Running::start(
+        &broker.address,
+        "consume -t t -g g --from-beginning --session-timeout-ms 6000",
+    );
+    await_members(&broker, 1);
+    let id = described(&broker, "CONSUMER-ID");
+    thread::sleep(Duration::from_secs(7));
+    assert_eq!(described(&broker, "CONSUMER-ID"), id);
+    assert_eq!(member.stop(Signal::TERM), Some(143));
+    let written = member.lines().rest().len();
+    let committed: usize = described(&broker, "CURRENT-OFFSET").parse().unwrap();
+    assert!(
+        0 < committed && committed <= written && written < 300_000,
+        "{committed} of {written}"
+    );
+}
+
+#[test]
+fn failed_write_commits_nothing() {
+    let broker = filled(3);
+    let line = "consume -t t -g g --from-beginning -e";
+    let full = File::options().write(true).open("/dev/full").unwrap();
+    let output = command(&broker.address, line)
+        .stdout(full)
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(broker.ok(line, b""), "1\n2\n3\n");
+}
+
+#[test]
+fn offsets_are_reset_only_with_execute_and_stay_within_the_log() {
+    let broker = filled(10);
+    broker.ok("group reset-offsets g -t t:0 --to-offset 4 --execute", b"");
+    let mut current = "4";
+    for (target, expected) in [
+        ("--shift-by -3", "1"),
+        ("--shift-by 9223372036854775807", "10"),
+        ("--to-earliest", "0"),
+        ("--to-latest", "10"),
+        ("--to-timestamp 1", "0"),
+        ("--to-timestamp 99999999999999", "10"),
+        ("--shift-by -99", "0"),
+        ("--to-offset 99", "10"),
+    ] {
+        let line = format!("group reset-offsets g --all-topics {target}");
+        assert_eq!(
+            column(&broker.ok(&line, b""), "NEW-OFFSET"),
+            [expected],
+            "{target}"
+        );
+        assert_eq!(
+            column(&broker.ok(&format!("{line} --execute"), b""), "OLD-OFFSET"),
+            [current],
+            "{target}"
+        );
+        current = expected;
+    }
+    assert_eq!(described(&broker, "CURRENT-OFFSET"), current);
+}
+
+#[test]
+fn kip_848_group_is_listed_and_described_with_its_lag() {
+    let broker = filled(5);
+    broker.ok("group reset-offsets g -t t --to-offset 1 --execute", b"");
+    let join = ConsumerGroupHeartbeatRequestData {
+        group_id: KafkaString::from_static("g"),
+        member_id: KafkaString::from_static("member\n1"),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_names: Some(vec![KafkaString::from_static("t")]),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let mut connection = Connection::open(broker.address.parse().unwrap()).unwrap();
+    assert_eq!(connection.call(1, &join).unwrap().error_code, 0);
+    assert_eq!(
+        column(&broker.ok("group list -l", b""), "TYPE"),
+        ["consumer"]
+    );
+    assert_eq!(described(&broker, "LAG"), "4");
+    assert_eq!(described(&broker, "CONSUMER-ID"), "member\\n1");
+}
+
+#[test]
+fn names_cannot_control_the_terminal() {
+    let broker = filled(1);
+    let (name, escaped) = ("ä\n\x1b[2J", "ä\\n\\u{1b}[2J");
+    broker.ok(&format!("consume -t t -e -g {name}"), b"");
+    for text in [
+        broker.ok("group list", b""),
+        broker.ok("group list -l", b""),
+        broker.ok("group describe", b""),
+        broker.ok(&format!("group delete {name}"), b""),
+        broker.fails(&format!("group describe {name}"), b"").1,
+        broker.fails(&format!("topic create {name}"), b"").1,
+    ] {
+        assert!(text.contains(escaped) && !text.contains('\x1b'), "{text:?}");
+    }
+}
+
+#[test]
+fn group_errors_name_the_cause() {
+    let broker = filled(1);
+    let too_long = format!("consume -t t -g {}", "g".repeat(40_000));
+    for (line, expected, part) in [
+        ("group describe none", 1, "does not exist"),
+        ("group delete none", 1, "does not exist"),
+        ("group delete", 2, "GROUP"),
+        ("group reset-offsets g -t t", 2, "--to-earliest"),
+        (
+            "group reset-offsets g --all-topics --to-latest",
+            1,
+            "does not exist",
+        ),
+        (
+            "group reset-offsets g -t t:7 --to-latest",
+            1,
+            "no partition 7",
+        ),
+        (
+            "group reset-offsets g -t t --shift-by 1",
+            1,
+            "no committed offset",
+        ),
+        ("consume -t t -t none -g g", 1, "topic create none"),
+        ("consume -t t -g g -p 0", 2, "--partition"),
+        (
+            "consume -t t -g g --session-timeout-ms 1",
+            1,
+            "group.min.session",
+        ),
+        (&too_long, 1, "32767 bytes"),
+    ] {
+        let (status, text) = broker.fails(line, b"");
+        assert!(
+            status == expected && text.contains(part),
+            "{line}: {status}: {text}"
+        );
+    }
+}
