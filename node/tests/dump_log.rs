@@ -11,6 +11,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use seedlog_core::batch::{BatchBuilder, Compression, NewRecord, ProducerState};
 use seedlog_test_support::{
     broker::Site,
     client::{CODECS, Client as _, Produce, Record},
@@ -58,7 +59,44 @@ fn main() {
         }
         check_silence(&site, &tools);
     }
-    println!("3 passed, 0 failed");
+    check_producer_snapshot(&site, &tools);
+    println!("4 passed, 0 failed");
+}
+
+/// Kafka reads our producer snapshot, whose last entry for a producer is its latest batch.
+fn check_producer_snapshot(site: &Site, tools: &Path) {
+    let process = site.start();
+    let mut connection = Connection::to(site.address());
+    connection.await_topic("idempotent");
+    for base_sequence in 0..7 {
+        let mut builder = BatchBuilder::new(Compression::None).producer(ProducerState {
+            producer_id: 42,
+            producer_epoch: 3,
+            base_sequence,
+        });
+        let batch = builder
+            .append(&NewRecord::default())
+            .and_then(|()| builder.build())
+            .expect("a valid batch");
+        let produced = connection.produce("idempotent", -1, &[(0, batch.to_vec())]);
+        assert_eq!(produced.expect("a response")[0].error, 0);
+    }
+    assert!(process.stop().success(), "a clean shutdown");
+    let output = dump(
+        tools,
+        &[],
+        &files(&site.partition("idempotent", 0), "snapshot"),
+        &[],
+    );
+    let last = output.lines().last().unwrap_or_default();
+    for field in [
+        "producerId: 42 ",
+        "producerEpoch: 3 ",
+        "lastSequence: 6 ",
+        "lastOffset: 6 ",
+    ] {
+        assert!(last.contains(field), "{field}: {output}");
+    }
 }
 
 /// Produces to each partition with two clients and each codec; what time a record has goes up and down. Returns how many

@@ -288,6 +288,8 @@ mod cluster_tests;
 #[cfg(test)]
 mod coordinator_tests;
 #[cfg(test)]
+mod fairness_tests;
+#[cfg(test)]
 mod hostile_tests;
 #[cfg(test)]
 mod listener_tests;

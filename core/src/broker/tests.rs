@@ -337,7 +337,7 @@ impl Host {
         (partition.error_code, partition.base_offset)
     }
 
-    fn end_offset(&mut self, topic: &str) -> i64 {
+    pub(super) fn end_offset(&mut self, topic: &str) -> i64 {
         let partition = ListOffsetsPartition {
             partition_index: 0,
             timestamp: -1,

@@ -1,6 +1,6 @@
 //! ListOffsets: offsets by time, and by their role in the log.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
         },
     },
     replication::{FetchRefusal, Partition, SlotId},
+    time::Instant,
 };
 
 /// Special values of a wanted timestamp (KIP-79, KIP-734, KIP-405, KIP-1005, KIP-1023).
@@ -64,6 +65,19 @@ pub(super) struct PendingLookups {
     lookups: BTreeMap<ReadId, Lookup>,
     next_request: u64,
     next_lookup: u64,
+    /// The searches by timestamp that have not started, by request, each with the time when it became due.
+    queued: VecDeque<(Instant, Searches)>,
+}
+
+type Searches = VecDeque<(ReadId, SlotId, LookupTarget)>;
+
+/// Each search by timestamp reads and decompresses a batch, so only this many start in one turn.
+const SEARCHES_PER_TURN: usize = 4;
+
+impl PendingLookups {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.queued.front().map(|(due, _)| *due)
+    }
 }
 
 /// Look-ups and fetches share the logs' numbering of reads; this half is theirs.
@@ -80,6 +94,7 @@ pub(super) fn execute(
     let id = frontend.lookups.next_request;
     let mut response = ListOffsetsResponseData::default();
     let mut waiting = 0;
+    let mut searches = Searches::new();
     let is_consumer = request.replica_id == CONSUMER;
     let repeated = repeated_partitions(&request.topics);
     for (topic_at, topic) in request.topics.iter().enumerate() {
@@ -109,6 +124,7 @@ pub(super) fn execute(
                     &name,
                     (wanted, request.replica_id),
                     place,
+                    &mut searches,
                 )
             };
             match found {
@@ -137,6 +153,33 @@ pub(super) fn execute(
             waiting,
         },
     );
+    start_searches(frontend, services, searches);
+}
+
+/// Continues the queued requests, round-robin.
+pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
+    if let Some((_, searches)) = frontend.lookups.queued.pop_front() {
+        start_searches(frontend, services, searches);
+    }
+}
+
+fn start_searches(frontend: &mut Frontend, services: &mut Services<'_>, mut searches: Searches) {
+    for (id, slot, target) in searches.drain(..searches.len().min(SEARCHES_PER_TURN)) {
+        let (partitions, mut context) = services.partitions();
+        let result = match partitions.look_up(&mut context, slot, id, target) {
+            Some(LookupOutcome::Pending) => continue,
+            Some(LookupOutcome::Ready(found)) => Ok(found),
+            Some(LookupOutcome::Failed(error)) => Err(error),
+            None => Err(ReadError::NotOpen),
+        };
+        on_found(frontend, services, id, result);
+    }
+    if !searches.is_empty() {
+        frontend
+            .lookups
+            .queued
+            .push_back((services.now.instant, searches));
+    }
 }
 
 /// Returns the partitions that a request names more than once.
@@ -157,6 +200,7 @@ fn look_up(
     name: &TopicRef<'_>,
     (wanted, replica_id): (&ListOffsetsPartition, i32),
     place: impl FnOnce(SlotId) -> Lookup,
+    searches: &mut Searches,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let is_consumer = replica_id == CONSUMER;
     // What a version cannot ask is refused wherever it is asked.
@@ -188,6 +232,11 @@ fn look_up(
     }
     frontend.lookups.next_lookup += 1;
     let id = ReadId(FIRST_LOOKUP + frontend.lookups.next_lookup);
+    if target != LookupTarget::Earliest {
+        frontend.lookups.lookups.insert(id, place(slot));
+        searches.push_back((id, slot, target));
+        return Ok(None);
+    }
     match partitions.look_up(&mut context, slot, id, target) {
         Some(LookupOutcome::Ready(found)) if !is_consumer => Ok(Some(found.unwrap_or(NOTHING))),
         Some(LookupOutcome::Ready(found)) => {

@@ -142,7 +142,7 @@ impl Frontend {
         self.fetches.on_closed(connection);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
-        if self.opening.on_closed(connection) {
+        if self.opening.on_closed(connection) || self.produces.is_suspended(connection) {
             self.connections.abandon(connection, outputs);
         } else {
             self.connections.on_closed(connection, outputs);
@@ -318,6 +318,7 @@ impl Frontend {
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
         produce::on_timeout(self, services);
+        list_offsets::on_timeout(self, services);
         fetch::on_timeout(self, services);
         delete_records::on_timeout(self, services);
         find_coordinator::resume(self, services);
@@ -326,6 +327,7 @@ impl Frontend {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.produces.deadline(),
+            self.lookups.deadline(),
             self.fetches.deadline(),
             self.deletes.deadline(),
             self.coordinators.deadline(),

@@ -8,4 +8,5 @@
 mod driver;
 mod kills;
 mod memory;
+mod records;
 mod start;

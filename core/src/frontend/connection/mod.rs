@@ -46,7 +46,7 @@ impl Default for Budget {
 struct InFlight {
     seq: u64,
     produce: bool,
-    /// Waits for logs to open.
+    /// Waits for logs to open, or for its turn to decompress.
     is_held: bool,
     bytes: usize,
     answer: Option<Option<Frame>>,

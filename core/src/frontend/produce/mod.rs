@@ -1,26 +1,28 @@
 //! Produce: check and append each partition's batch, answer once every copy asked for counts.
 
+mod appending;
+mod budget;
 mod errors;
 mod retries;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{Call, Frontend, Services, TopicRef};
 use crate::{
-    batch::{ProduceRules, REJECTED_RECORDS_MAX, Validator},
-    log::{SequenceError, Sequenced},
+    batch::Validator,
+    ids::ConnectionId,
     protocol::{
-        ErrorCode, Few, LeaderIdAndEpoch, NodeEndpoint, ProducePartition, ProducePartitionResponse,
-        ProduceRequest, ProduceResponse, ProduceTopicResponse,
+        ErrorCode, LeaderIdAndEpoch, NodeEndpoint, ProducePartitionResponse, ProduceRequest,
+        ProduceResponse, ProduceTopicResponse,
     },
-    replication::{AckToken, Acknowledged, Acks, AppendFailure},
+    replication::{AckToken, Acknowledged, AppendFailure},
     time::Instant,
 };
+use appending::Appending;
+use budget::WorkBudget;
 use errors::Refusal;
 use retries::{BatchId, ExpectedRetries};
 
-/// From this version a Produce may carry Zstandard (KIP-110).
-const ZSTD_SINCE: i16 = 7;
 /// How long a request waits that gives no time: as in Kafka, it does not fail for that.
 const NO_TIMEOUT_MS: u64 = 30_000;
 /// From this version an answer says where the leader is (KIP-951).
@@ -28,19 +30,17 @@ const LEADER_SINCE: i16 = 10;
 /// From this version topics are named by id.
 const TOPIC_ID_SINCE: i16 = 13;
 
-/// How many batches one request may bring: each costs a few microseconds, and nothing else happens meanwhile.
-const BATCHES_MAX: usize = 50_000;
-
 /// A Produce request with partitions that still wait for their copies.
 #[derive(Debug)]
 struct Pending {
     call: Call,
     answer: Answer,
-    deadline: Instant,
+    /// `None` while the request is suspended.
+    deadline: Option<Instant>,
 }
 
 /// An answer that is filled in as partitions finish.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Answer {
     topics: Vec<ProduceTopicResponse>,
     places: Vec<Vec<Place>>,
@@ -62,11 +62,22 @@ pub(super) struct PendingProduces {
     next: u64,
     validator: Validator,
     retries: ExpectedRetries,
+    budget: WorkBudget,
+    /// Requests that wait for the budget; at most one per connection.
+    suspended: VecDeque<Appending>,
 }
 
 impl PendingProduces {
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.deadlines.first().map(|(deadline, _)| *deadline)
+        let timeout = self.deadlines.first().map(|(deadline, _)| *deadline);
+        self.budget.deadline().or(timeout)
+    }
+
+    /// Returns whether a connection has a suspended request. It and the acks=0 requests behind it outlive the connection.
+    pub(super) fn is_suspended(&self, connection: ConnectionId) -> bool {
+        self.suspended
+            .iter()
+            .any(|request| request.call.token.connection == connection)
     }
 }
 
@@ -77,55 +88,43 @@ pub(super) fn execute(
     call: Call,
     request: ProduceRequest,
 ) {
-    let Some(acks) = Acks::from_wire(request.acks) else {
-        let answer = for_each_partition(services, call, &request, 0, |services, _, target| {
-            services
-                .slot(&target.topic, target.partition.index)
-                .map_err(Refusal::code)?;
-            Err(Refusal::code(ErrorCode::InvalidRequiredAcks))
-        });
-        return answer.send(frontend, services, call);
-    };
     frontend.produces.next += 1;
-    let id = frontend.produces.next;
-    let mut failed = false;
-    let mut unpacked = 0;
-    let answer = for_each_partition(services, call, &request, id, |services, token, target| {
-        let produces = &mut frontend.produces;
-        let appended = append(
-            produces,
-            services,
-            call,
-            target,
-            (acks, token),
-            &mut unpacked,
-        );
-        if let (Err(refusal), Some(batch)) = (&appended, target.batch) {
-            produces
-                .retries
-                .on_rejected(batch, refusal.code, services.now.instant);
-        }
-        failed |= appended.is_err();
-        appended
-    });
-    if acks == Acks::None {
-        // Nobody listens for an error, so a closed connection has to tell (as in Kafka).
-        if failed {
+    let appending = Appending::new(frontend.produces.next, call, request);
+    advance(frontend, services, appending, Answer::default());
+}
+
+/// Appends as much as the budget allows, then suspends the request, parks it or responds.
+fn advance(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    mut appending: Appending,
+    mut answer: Answer,
+) {
+    let (id, call) = (appending.id, appending.call);
+    let produces = &mut frontend.produces;
+    let deadline = if !appending.run(produces, services, &mut answer) {
+        frontend.connections.hold(call.token, true);
+        produces.suspended.push_back(appending);
+        None
+    } else if appending.request.acks == 0 {
+        // There is no response to carry an error, so the connection is closed, as in Kafka.
+        if appending.has_failed {
             let reason = "a Produce with acks=0 failed".to_owned();
             return frontend.close(services.outputs, call.token, reason);
         }
         return frontend.send(services.outputs, call.token, None);
-    }
-    if answer.waiting == 0 {
+    } else if answer.waiting == 0 {
         return answer.send(frontend, services, call);
-    }
-    let timeout = u64::try_from(request.timeout_ms)
-        .ok()
-        .filter(|timeout| *timeout > 0)
-        .unwrap_or(NO_TIMEOUT_MS);
-    let deadline = services.now.instant.plus_millis(timeout);
-    frontend.produces.deadlines.insert((deadline, id));
-    frontend.produces.pending.insert(
+    } else {
+        let timeout = u64::try_from(appending.request.timeout_ms)
+            .ok()
+            .filter(|timeout| *timeout > 0)
+            .unwrap_or(NO_TIMEOUT_MS);
+        let deadline = services.now.instant.plus_millis(timeout);
+        produces.deadlines.insert((deadline, id));
+        Some(deadline)
+    };
+    produces.pending.insert(
         id,
         Pending {
             call,
@@ -135,140 +134,17 @@ pub(super) fn execute(
     );
 }
 
-/// One partition of a request.
-struct Target<'a> {
-    topic: TopicRef<'a>,
-    partition: &'a ProducePartition,
-    batch: Option<BatchId>,
-}
-
-fn for_each_partition(
-    services: &mut Services<'_>,
-    call: Call,
-    request: &ProduceRequest,
-    id: u64,
-    mut append: impl FnMut(&mut Services<'_>, AckToken, &Target<'_>) -> Result<bool, Refusal>,
-) -> Answer {
-    let mut answer = Answer {
-        topics: Vec::new(),
-        places: Vec::new(),
-        waiting: 0,
-    };
-    // A partition may be named any number of times, and an answer must not outgrow its request by far.
-    let mut named = REJECTED_RECORDS_MAX;
-    let mut batches = 0;
-    for (topic, topic_at) in request.topics.iter().zip(0_u32..) {
-        let mut places = Vec::with_capacity(topic.partitions.len());
-        for (partition, partition_at) in topic.partitions.iter().zip(0_u32..) {
-            let token = AckToken {
-                request: id,
-                topic: topic_at,
-                partition: partition_at,
-            };
-            let by_id = call.version >= TOPIC_ID_SINCE;
-            let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
-            let batch = BatchId::of(&topic, partition);
-            batches += 1;
-            let appended = if batches > BATCHES_MAX {
-                Err(Refusal::code(ErrorCode::InvalidRequest))
-            } else {
-                append(
-                    services,
-                    token,
-                    &Target {
-                        topic,
-                        partition,
-                        batch,
-                    },
-                )
-            };
-            let place = match appended {
-                Ok(waits) => Place {
-                    response: unanswered(partition.index),
-                    waits,
-                    batch,
-                },
-                Err(mut refusal) => {
-                    refusal.records.truncate(named);
-                    named -= refusal.records.len();
-                    Place {
-                        response: refusal.into_response(partition.index),
-                        waits: false,
-                        batch,
-                    }
-                }
-            };
-            answer.waiting += usize::from(place.waits);
-            places.push(place);
-        }
-        answer.topics.push(ProduceTopicResponse {
-            name: topic.name.clone(),
-            topic_id: topic.topic_id,
-            partitions: Few::default(),
-        });
-        answer.places.push(places);
-    }
-    answer
-}
-
-/// Appends one partition's batch; returns whether its acknowledgement must be waited for.
-fn append(
-    produces: &mut PendingProduces,
-    services: &mut Services<'_>,
-    call: Call,
-    target: &Target<'_>,
-    (acks, token): (Acks, AckToken),
-    unpacked: &mut usize,
-) -> Result<bool, Refusal> {
-    let earlier_error = target
-        .batch
-        .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
-    let slot = services
-        .slot(&target.topic, target.partition.index)
-        .map_err(Refusal::code)?;
-    let now_ms = services.now.wall.as_millis();
-    let (partitions, mut context) = services.partitions();
-    let Some(partition) = partitions.get(slot) else {
-        return Err(Refusal::code(ErrorCode::UnknownTopicOrPartition));
-    };
-    let log_start = partition.log().start();
-    partition
-        .check_writable(acks)
-        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
-    let rules = ProduceRules {
-        zstd_allowed: call.version >= ZSTD_SINCE,
-        ..partition.settings().produce_rules
-    };
-    let records = target.partition.records.as_ref();
-    let batch = produces
-        .validator
-        .validate(records, &rules, now_ms, unpacked)
-        .map_err(|error| Refusal::of_batch(error, log_start))?;
-    if batch.header().attributes().is_transactional() {
-        // Without transactions such a batch would hold readers of committed records back for ever.
-        return Err(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed));
-    }
-    let sequenced = partition
-        .log()
-        .producers()
-        .check(batch.header(), context.planted);
-    match (sequenced, earlier_error) {
-        (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
-            return Err(Refusal::code(code));
-        }
-        (Err(error), _) => return Err(Refusal::of_sequence(error, log_start)),
-        (Ok(_), _) => {}
-    }
-    partitions
-        .append(&mut context, slot, batch, acks, token)
-        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
-    Ok(acks != Acks::None)
-}
-
-fn unanswered(index: i32) -> ProducePartitionResponse {
-    ProducePartitionResponse {
-        index,
-        ..ProducePartitionResponse::default()
+/// Renews the budget and spends it on the suspended requests, round-robin.
+fn resume(frontend: &mut Frontend, services: &mut Services<'_>) {
+    frontend.produces.budget = WorkBudget::default();
+    while !frontend.produces.budget.is_spent()
+        && let Some(appending) = frontend.produces.suspended.pop_front()
+    {
+        let pending = frontend.produces.pending.remove(&appending.id);
+        let Pending { call, answer, .. } = pending.expect("a suspended request is pending");
+        frontend.connections.hold(call.token, false);
+        advance(frontend, services, appending, answer);
+        frontend.make_runnable(call.token.connection);
     }
 }
 
@@ -366,20 +242,21 @@ pub(super) fn on_acknowledged(
         }
     }
     pending.answer.waiting -= 1;
-    if pending.answer.waiting > 0 {
+    let (0, Some(deadline)) = (pending.answer.waiting, pending.deadline) else {
         return;
-    }
+    };
     if let Some(done) = frontend.produces.pending.remove(&token.request) {
         frontend
             .produces
             .deadlines
-            .remove(&(done.deadline, token.request));
+            .remove(&(deadline, token.request));
         done.answer.send(frontend, services, done.call);
     }
 }
 
 /// Answers requests whose timeout is over: what still waits may or may not be found later.
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
+    resume(frontend, services);
     while let Some((deadline, id)) = frontend.produces.deadlines.first().copied() {
         if deadline > services.now.instant {
             break;

@@ -126,6 +126,31 @@ fn full_table_evicts_the_least_recently_active_producers() {
 }
 
 #[test]
+fn snapshot_bytes_are_frozen() {
+    let mut leader = Leader {
+        now_ms: 9_000,
+        ..Leader::default()
+    };
+    leader.produce(3, 0, 2).unwrap();
+    leader.produce(3, 2, 1).unwrap();
+    let file = snapshot::encode(&leader.table);
+    let hex: String = file.iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(
+        hex,
+        concat!(
+            "0001ff2d87b900000003",
+            "00000000000000070003ffffffffffffffffffffffff00",
+            "0000000000000000002328ffffffffffffffffffffffff",
+            "0000000000000007000300000001000000000000000100",
+            "00000100000000000003e8ffffffffffffffffffffffff",
+            "0000000000000007000300000002000000000000000200",
+            "00000000000000000003e8ffffffffffffffffffffffff"
+        )
+    );
+    assert_eq!(snapshot::decode(&file, 3), Some(leader.table));
+}
+
+#[test]
 fn corrupt_snapshots_are_detected() {
     let mut leader = Leader {
         now_ms: 1_000,

@@ -92,3 +92,20 @@ fn corrupt_file_only_delays_deletion() {
         [0, 3]
     );
 }
+
+#[test]
+fn file_bytes_are_frozen() {
+    let (disk, _) = written().stop();
+    let hex: String = disk.files(&dir())["write-times"]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    assert_eq!(
+        hex,
+        concat!(
+            "0001ad9f841e00000002",
+            "0000000000000001000000010000000000001388",
+            "0000000000000002000000010000000000001b58"
+        )
+    );
+}

@@ -1,0 +1,205 @@
+//! Validates and appends the batches of one Produce request, in as many turns as its codec work needs.
+
+use super::{Answer, PendingProduces, Place, TOPIC_ID_SINCE, errors::Refusal, retries::BatchId};
+use crate::{
+    batch::{BatchHeader, CompressionType, ProduceRules, REJECTED_RECORDS_MAX},
+    controller::decide::is_internal_topic,
+    frontend::{Call, Services, TopicRef},
+    log::{SequenceError, Sequenced},
+    protocol::{
+        ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest,
+        ProduceTopicResponse,
+    },
+    replication::{AckToken, Acks},
+};
+
+/// From this version a Produce may carry Zstandard (KIP-110).
+const ZSTD_SINCE: i16 = 7;
+
+/// Batches per request. Each costs a few microseconds that do not count as codec work.
+const BATCHES_MAX: usize = 50_000;
+
+/// A request whose batches are being appended. Its response so far records the position.
+#[derive(Debug)]
+pub(super) struct Appending {
+    pub(super) id: u64,
+    pub(super) call: Call,
+    pub(super) request: ProduceRequest,
+    pub(super) has_failed: bool,
+    batches: usize,
+    decompressed: usize,
+    /// A partition may be named any number of times, and a response must not outgrow its request by far.
+    record_errors_left: usize,
+}
+
+impl Appending {
+    pub(super) const fn new(id: u64, call: Call, request: ProduceRequest) -> Self {
+        Self {
+            id,
+            call,
+            request,
+            has_failed: false,
+            batches: 0,
+            decompressed: 0,
+            record_errors_left: REJECTED_RECORDS_MAX,
+        }
+    }
+
+    /// Continues after the last partition in `answer`. Returns false if it must yield before the end.
+    pub(super) fn run(
+        &mut self,
+        produces: &mut PendingProduces,
+        services: &mut Services<'_>,
+        answer: &mut Answer,
+    ) -> bool {
+        let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
+        let topics = self.request.topics.iter().enumerate();
+        for (topic_at, topic) in topics.skip(answer.topics.len().saturating_sub(1)) {
+            if topic_at == answer.topics.len() {
+                answer.topics.push(ProduceTopicResponse {
+                    name: topic.name.clone(),
+                    topic_id: topic.topic_id,
+                    partitions: Few::default(),
+                });
+                answer
+                    .places
+                    .push(Vec::with_capacity(topic.partitions.len()));
+            }
+            let places = &mut answer.places[topic_at];
+            for partition in topic.partitions.iter().skip(places.len()) {
+                let topic = TopicRef::new(&topic.name, &topic.topic_id, by_id);
+                let batch = BatchId::of(&topic, partition);
+                let target = Target {
+                    topic,
+                    partition,
+                    batch,
+                };
+                if produces.budget.is_spent() && target.needs_codec(services) {
+                    return false;
+                }
+                let token = AckToken {
+                    request: self.id,
+                    topic: u32::try_from(topic_at).unwrap_or(u32::MAX),
+                    partition: u32::try_from(places.len()).unwrap_or(u32::MAX),
+                };
+                self.batches += 1;
+                let appended = if self.batches > BATCHES_MAX {
+                    Err(Refusal::code(ErrorCode::InvalidRequest))
+                } else {
+                    let acks = (self.request.acks, token);
+                    append(
+                        produces,
+                        services,
+                        self.call,
+                        &target,
+                        acks,
+                        &mut self.decompressed,
+                    )
+                };
+                produces.budget.spend(produces.validator.take_work(), now);
+                let waits = matches!(appended, Ok(true));
+                let mut response = ProducePartitionResponse {
+                    index: partition.index,
+                    ..ProducePartitionResponse::default()
+                };
+                if let Err(mut refusal) = appended {
+                    if let Some(batch) = batch {
+                        produces.retries.on_rejected(batch, refusal.code, now);
+                    }
+                    self.has_failed = true;
+                    refusal.records.truncate(self.record_errors_left);
+                    self.record_errors_left -= refusal.records.len();
+                    response = refusal.into_response(partition.index);
+                }
+                answer.waiting += usize::from(waits);
+                places.push(Place {
+                    response,
+                    waits,
+                    batch,
+                });
+            }
+        }
+        true
+    }
+}
+
+/// One partition of a request.
+struct Target<'a> {
+    topic: TopicRef<'a>,
+    partition: &'a ProducePartition,
+    batch: Option<BatchId>,
+}
+
+impl Target<'_> {
+    /// Returns whether the batch is compressed or its topic sets a codec.
+    fn needs_codec(&self, services: &Services<'_>) -> bool {
+        let records = self.partition.records.as_deref().unwrap_or_default();
+        let sent = BatchHeader::read(records)
+            .ok()
+            .and_then(|header| header.attributes().codec());
+        let slot = services.slot(&self.topic, self.partition.index).ok();
+        let partition = slot.and_then(|slot| services.partitions.get(slot));
+        let stored = partition.and_then(|partition| partition.settings().produce_rules.compression);
+        sent.into_iter()
+            .chain(stored.map(|to| to.codec()))
+            .any(|codec| codec != CompressionType::None)
+    }
+}
+
+/// Appends one partition's batch; returns whether its acknowledgement must be waited for.
+fn append(
+    produces: &mut PendingProduces,
+    services: &mut Services<'_>,
+    call: Call,
+    target: &Target<'_>,
+    (acks, token): (i16, AckToken),
+    decompressed: &mut usize,
+) -> Result<bool, Refusal> {
+    let earlier_error = target
+        .batch
+        .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
+    let slot = services
+        .slot(&target.topic, target.partition.index)
+        .map_err(Refusal::code)?;
+    let acks = Acks::from_wire(acks).ok_or(Refusal::code(ErrorCode::InvalidRequiredAcks))?;
+    let now_ms = services.now.wall.as_millis();
+    let (partitions, mut context) = services.partitions();
+    let Some(partition) = partitions.get(slot) else {
+        return Err(Refusal::code(ErrorCode::UnknownTopicOrPartition));
+    };
+    if is_internal_topic(partition.name().topic.as_str()) {
+        return Err(Refusal::code(ErrorCode::InvalidTopicException));
+    }
+    let log_start = partition.log().start();
+    partition
+        .check_writable(acks)
+        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
+    let rules = ProduceRules {
+        zstd_allowed: call.version >= ZSTD_SINCE,
+        ..partition.settings().produce_rules
+    };
+    let records = target.partition.records.as_ref();
+    let batch = produces
+        .validator
+        .validate(records, &rules, now_ms, decompressed)
+        .map_err(|error| Refusal::of_batch(error, log_start))?;
+    if batch.header().attributes().is_transactional() {
+        // Without transactions such a batch would hold readers of committed records back for ever.
+        return Err(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed));
+    }
+    let sequenced = partition
+        .log()
+        .producers()
+        .check(batch.header(), context.planted);
+    match (sequenced, earlier_error) {
+        (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
+            return Err(Refusal::code(code));
+        }
+        (Err(error), _) => return Err(Refusal::of_sequence(error, log_start)),
+        (Ok(_), _) => {}
+    }
+    partitions
+        .append(&mut context, slot, batch, acks, token)
+        .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
+    Ok(acks != Acks::None)
+}
