@@ -31,6 +31,7 @@ mod connection;
 mod delete_records;
 mod describe;
 mod describe_producers;
+mod dispatch;
 mod fetch;
 mod find_coordinator;
 mod leader_epoch;
@@ -196,77 +197,7 @@ impl Frontend {
         };
         match kind {
             Listener::Broker => self.open_then_execute(services, call, context, body),
-            Listener::Controller => quorum::execute(self, services, call, &context, body),
-        }
-    }
-
-    fn execute(
-        &mut self,
-        services: &mut Services<'_>,
-        call: Call,
-        context: &RequestContext,
-        body: RequestBody,
-    ) {
-        match body {
-            RequestBody::Produce(request) => produce::execute(self, services, call, request),
-            RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
-            RequestBody::InitProducerId(request) => {
-                producer_ids::execute(self, services, call, &request);
-            }
-            RequestBody::DescribeProducers(request) => {
-                describe_producers::execute(self, services, call, request);
-            }
-            RequestBody::ListOffsets(request) => {
-                list_offsets::execute(self, services, call, request);
-            }
-            RequestBody::OffsetForLeaderEpoch(request) => {
-                leader_epoch::execute(self, services, call, &request);
-            }
-            RequestBody::DeleteRecords(request) => {
-                delete_records::execute(self, services, call, request);
-            }
-            RequestBody::Metadata(request) => {
-                metadata::execute(self, services, call, context, request)
-            }
-            RequestBody::ApiVersions(request) => {
-                describe::api_versions(self, services, call, &request);
-            }
-            RequestBody::FindCoordinator(request) => {
-                find_coordinator::execute(self, services, call, context, request);
-            }
-            RequestBody::JoinGroup(_)
-            | RequestBody::SyncGroup(_)
-            | RequestBody::Heartbeat(_)
-            | RequestBody::LeaveGroup(_)
-            | RequestBody::ConsumerGroupHeartbeat(_)
-            | RequestBody::OffsetCommit(_)
-            | RequestBody::OffsetFetch(_)
-            | RequestBody::OffsetDelete(_)
-            | RequestBody::ListGroups(_)
-            | RequestBody::DescribeGroups(_)
-            | RequestBody::ConsumerGroupDescribe(_)
-            | RequestBody::DeleteGroups(_) => {
-                self.group_requests.push_back((call, context.clone(), body));
-            }
-            RequestBody::DescribeCluster(request) => {
-                describe::cluster(self, services, call, &request);
-            }
-            RequestBody::DescribeLogDirs(request) => {
-                log_dirs::execute(self, services, call, &request);
-            }
-            RequestBody::DescribeTopicPartitions(request) => {
-                topic_partitions::execute(self, services, call, &request);
-            }
-            RequestBody::ListConfigResources(request) => {
-                config_resources::execute(self, services, call, &request);
-            }
-            RequestBody::DescribeConfigs(request) => {
-                describe::configs(self, services, call, &request);
-            }
-            RequestBody::DescribeQuorum(request) => {
-                describe::quorum(self, services, call, context, request);
-            }
-            other => admin::execute(self, services, call, context, other),
+            Listener::Controller => self.execute(services, call, &context, body),
         }
     }
 

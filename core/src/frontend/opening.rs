@@ -83,6 +83,10 @@ impl Frontend {
 }
 
 /// Calls `found` with every existing partition whose log a request needs.
+#[expect(
+    clippy::too_many_lines,
+    reason = "every API is listed, so that a new one cannot be missed"
+)]
 fn named_slots(
     services: &mut Services<'_>,
     call: Call,
@@ -148,6 +152,42 @@ fn named_slots(
                 }
             }
         }
-        _ => {}
+        RequestBody::AllocateProducerIds(_)
+        | RequestBody::AlterConfigs(_)
+        | RequestBody::AlterPartition(_)
+        | RequestBody::ApiVersions(_)
+        | RequestBody::BeginQuorumEpoch(_)
+        | RequestBody::BrokerHeartbeat(_)
+        | RequestBody::BrokerRegistration(_)
+        | RequestBody::ConsumerGroupDescribe(_)
+        | RequestBody::ConsumerGroupHeartbeat(_)
+        | RequestBody::CreatePartitions(_)
+        | RequestBody::CreateTopics(_)
+        | RequestBody::DeleteGroups(_)
+        | RequestBody::DeleteTopics(_)
+        | RequestBody::DescribeCluster(_)
+        | RequestBody::DescribeConfigs(_)
+        | RequestBody::DescribeGroups(_)
+        | RequestBody::DescribeQuorum(_)
+        | RequestBody::DescribeTopicPartitions(_)
+        | RequestBody::ElectLeaders(_)
+        | RequestBody::EndQuorumEpoch(_)
+        | RequestBody::Envelope(_)
+        | RequestBody::FetchSnapshot(_)
+        | RequestBody::FindCoordinator(_)
+        | RequestBody::Heartbeat(_)
+        | RequestBody::IncrementalAlterConfigs(_)
+        | RequestBody::InitProducerId(_)
+        | RequestBody::JoinGroup(_)
+        | RequestBody::LeaveGroup(_)
+        | RequestBody::ListConfigResources(_)
+        | RequestBody::ListGroups(_)
+        | RequestBody::Metadata(_)
+        | RequestBody::OffsetCommit(_)
+        | RequestBody::OffsetDelete(_)
+        | RequestBody::OffsetFetch(_)
+        | RequestBody::SyncGroup(_)
+        | RequestBody::UpdateFeatures(_)
+        | RequestBody::Vote(_) => {}
     }
 }

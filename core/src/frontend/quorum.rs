@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::{Call, Frontend, RequestContext, RequestToken, Services, admin, describe};
+use super::{Call, Frontend, RequestContext, RequestToken, Services};
 use crate::{
     boundary::Output,
     forwarding,
@@ -40,47 +40,21 @@ impl PeerRequests {
     }
 }
 
-/// Executes a request that came on a listener of the controller quorum.
+/// Queues a Raft request for the metadata log.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
-    context: &RequestContext,
-    body: RequestBody,
+    body: &RequestBody,
 ) {
-    match body {
-        RequestBody::ApiVersions(_)
-        | RequestBody::DescribeConfigs(_)
-        | RequestBody::DescribeQuorum(_) => frontend.execute(services, call, context, body),
-        RequestBody::DescribeCluster(request) => {
-            describe::controllers(frontend, services, call, &request);
-        }
-        RequestBody::Envelope(envelope) => {
-            open_envelope(frontend, services, call, context, &envelope)
-        }
-        other => ask(frontend, services, call, context, other),
-    }
-}
-
-/// Hands a request to the quorum's log, or to the controller.
-fn ask(
-    frontend: &mut Frontend,
-    services: &mut Services<'_>,
-    call: Call,
-    context: &RequestContext,
-    body: RequestBody,
-) {
-    match PeerCall::read(call.version, call.correlation_id, &body) {
-        Some((peer, Ok(request))) => frontend.peers.add(call.token, peer, request),
-        Some((peer, Err(fault))) => {
-            send(frontend, services.outputs, call.token, peer.refuse(fault));
-        }
-        None => admin::execute(frontend, services, call, context, body),
+    match PeerCall::read(call.version, call.correlation_id, body).expect("a Raft API") {
+        (peer, Ok(request)) => frontend.peers.add(call.token, peer, request),
+        (peer, Err(fault)) => send(frontend, services.outputs, call.token, peer.refuse(fault)),
     }
 }
 
 /// Executes what a broker sent on for a client.
-fn open_envelope(
+pub(super) fn open_envelope(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     outer: Call,

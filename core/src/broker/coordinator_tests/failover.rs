@@ -142,3 +142,17 @@ fn every_broker_creates_the_offsets_topic_with_its_own_settings() {
         assert_eq!((topic.is_internal, topic.partitions.len()), (true, 50));
     }
 }
+
+#[test]
+fn resignation_fails_a_commit_that_waits_for_a_follower() {
+    let (mut net, at) = cluster();
+    net.kill((at + 1) % 3);
+    net.feed(at, Input::Stop);
+    let log_ends = |net: &Net, node: usize| -> i64 {
+        let probe = net.nodes[node].broker.as_ref().unwrap().probe();
+        probe.partitions.iter().map(|partition| partition.end).sum()
+    };
+    assert_eq!(net.commit(at, 6), NOT_COORDINATOR);
+    net.run(10, |_| false);
+    assert_eq!(log_ends(&net, (at + 2) % 3), 2, "the commit was appended");
+}

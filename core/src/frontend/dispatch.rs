@@ -1,0 +1,142 @@
+//! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
+
+use super::{
+    Call, Frontend, RequestContext, Services, admin, alter_configs, config_resources,
+    delete_records, describe, describe_producers, fetch, find_coordinator, leader_epoch,
+    list_offsets, log_dirs, metadata, produce, producer_ids, quorum, topic_partitions,
+};
+use crate::{
+    controller::{AnyRequest, ControllerRequest},
+    protocol::RequestBody,
+};
+
+impl Frontend {
+    /// The decoder has checked that the listener serves the API.
+    #[expect(clippy::too_many_lines, reason = "one arm per API")]
+    #[deny(clippy::wildcard_enum_match_arm)]
+    pub(super) fn execute(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+        body: RequestBody,
+    ) {
+        macro_rules! to_controller {
+            ($request:expr) => {
+                admin::execute(self, services, call, context, $request)
+            };
+        }
+        let listener = self.listeners.get(usize::from(context.listener));
+        let is_broker = listener.is_none_or(|listener| !listener.is_controller());
+        match body {
+            RequestBody::Produce(request) => produce::execute(self, services, call, request),
+            RequestBody::Fetch(_) if !is_broker => quorum::execute(self, services, call, &body),
+            RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
+            RequestBody::InitProducerId(request) => {
+                producer_ids::execute(self, services, call, &request);
+            }
+            RequestBody::DescribeProducers(request) => {
+                describe_producers::execute(self, services, call, request);
+            }
+            RequestBody::ListOffsets(request) => {
+                list_offsets::execute(self, services, call, request);
+            }
+            RequestBody::OffsetForLeaderEpoch(request) => {
+                leader_epoch::execute(self, services, call, &request);
+            }
+            RequestBody::DeleteRecords(request) => {
+                delete_records::execute(self, services, call, request);
+            }
+            RequestBody::Metadata(request) => {
+                metadata::execute(self, services, call, context, request)
+            }
+            RequestBody::ApiVersions(request) => {
+                describe::api_versions(self, services, call, &request);
+            }
+            RequestBody::FindCoordinator(request) => {
+                find_coordinator::execute(self, services, call, context, request);
+            }
+            RequestBody::JoinGroup(_)
+            | RequestBody::SyncGroup(_)
+            | RequestBody::Heartbeat(_)
+            | RequestBody::LeaveGroup(_)
+            | RequestBody::ConsumerGroupHeartbeat(_)
+            | RequestBody::OffsetCommit(_)
+            | RequestBody::OffsetFetch(_)
+            | RequestBody::OffsetDelete(_)
+            | RequestBody::ListGroups(_)
+            | RequestBody::DescribeGroups(_)
+            | RequestBody::ConsumerGroupDescribe(_)
+            | RequestBody::DeleteGroups(_) => {
+                self.group_requests.push_back((call, context.clone(), body));
+            }
+            RequestBody::DescribeCluster(request) if !is_broker => {
+                describe::controllers(self, services, call, &request);
+            }
+            RequestBody::DescribeCluster(request) => {
+                describe::cluster(self, services, call, &request);
+            }
+            RequestBody::DescribeLogDirs(request) => {
+                log_dirs::execute(self, services, call, &request);
+            }
+            RequestBody::DescribeTopicPartitions(request) => {
+                topic_partitions::execute(self, services, call, &request);
+            }
+            RequestBody::ListConfigResources(request) => {
+                config_resources::execute(self, services, call, &request);
+            }
+            RequestBody::DescribeConfigs(request) => {
+                describe::configs(self, services, call, &request);
+            }
+            RequestBody::DescribeQuorum(request) => {
+                describe::quorum(self, services, call, context, request);
+            }
+            RequestBody::IncrementalAlterConfigs(request) if is_broker => {
+                alter_configs::execute(self, services, call, context, request);
+            }
+            RequestBody::AlterConfigs(request) if is_broker => {
+                alter_configs::replace(self, services, call, context, request);
+            }
+            RequestBody::AlterConfigs(request) => {
+                to_controller!(AnyRequest::ReplaceConfigs(request))
+            }
+            RequestBody::UpdateFeatures(request) => {
+                to_controller!(AnyRequest::UpdateFeatures(request, call.version))
+            }
+            RequestBody::AllocateProducerIds(request) => {
+                to_controller!(AnyRequest::AllocateProducerIds(request))
+            }
+            RequestBody::CreateTopics(request) => {
+                to_controller!(ControllerRequest::CreateTopics(request))
+            }
+            RequestBody::DeleteTopics(request) => {
+                to_controller!(ControllerRequest::DeleteTopics(request, call.version))
+            }
+            RequestBody::CreatePartitions(request) => {
+                to_controller!(ControllerRequest::CreatePartitions(request))
+            }
+            RequestBody::IncrementalAlterConfigs(request) => {
+                to_controller!(ControllerRequest::AlterConfigs(request))
+            }
+            RequestBody::ElectLeaders(request) => {
+                to_controller!(ControllerRequest::ElectLeaders(request))
+            }
+            RequestBody::BrokerRegistration(request) => {
+                to_controller!(ControllerRequest::RegisterBroker(request))
+            }
+            RequestBody::BrokerHeartbeat(request) => {
+                to_controller!(ControllerRequest::BrokerHeartbeat(request))
+            }
+            RequestBody::AlterPartition(request) => {
+                to_controller!(ControllerRequest::AlterPartition(request, call.version))
+            }
+            RequestBody::Envelope(envelope) => {
+                quorum::open_envelope(self, services, call, context, &envelope);
+            }
+            RequestBody::Vote(_)
+            | RequestBody::BeginQuorumEpoch(_)
+            | RequestBody::EndQuorumEpoch(_)
+            | RequestBody::FetchSnapshot(_) => quorum::execute(self, services, call, &body),
+        }
+    }
+}
