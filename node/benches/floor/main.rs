@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|groups|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -26,6 +26,7 @@ mod cluster;
 mod driver;
 mod failover;
 mod floor;
+mod groups;
 mod measure;
 mod memory;
 mod records;
@@ -56,6 +57,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("memory") {
         passed &= memory::run(&plan, &scratch());
+    }
+    if plan.asks_for("groups") {
+        passed &= groups::run(&plan, &scratch());
     }
     if plan.asks_for("replicated") {
         replicated::run(&plan, &scratch());
