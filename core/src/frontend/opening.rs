@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Call, Frontend, RequestContext, Services, TopicRef};
 use crate::{ids::ConnectionId, protocol::RequestBody, replication::SlotId};
 
+/// A request, and the logs that it still waits for.
+type Waiting = ((Call, RequestContext), RequestBody, BTreeSet<SlotId>);
+
 /// Requests that wait for logs to open: one of a connection at most, since nothing starts behind it.
 #[derive(Debug, Default)]
 pub(super) struct OpeningRequests {
-    waiting: BTreeMap<ConnectionId, ((Call, RequestContext), RequestBody, BTreeSet<SlotId>)>,
+    waiting: BTreeMap<ConnectionId, Waiting>,
     by_slot: BTreeMap<SlotId, BTreeSet<ConnectionId>>,
 }
 
