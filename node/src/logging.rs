@@ -108,7 +108,7 @@ pub fn log(event: &Event) {
         }
         Event::CoordinatorWanted { client } => tracing::warn!(
             %client,
-            "a client requested a coordinator type that is not available"
+            "a client requested a coordinator for transactions or share groups, which are not supported"
         ),
         Event::ConfigWithoutEffect { topic, name } => tracing::warn!(
             topic,
