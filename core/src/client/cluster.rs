@@ -75,6 +75,10 @@ impl Cluster {
         self.brokers.contains_key(&leader).then_some(leader)
     }
 
+    pub(super) fn leader_epoch(&self, partition: &TopicPartition) -> Option<Epoch> {
+        Some(self.partition(partition)?.leader_epoch)
+    }
+
     /// Returns a topic's id, or zero.
     #[must_use]
     pub fn topic_id(&self, topic: &TopicName) -> Uuid {

@@ -94,10 +94,9 @@ impl Producer {
         if error == ErrorCode::None
             || (error == ErrorCode::DuplicateSequenceNumber && batch.stamp.is_some())
         {
-            let append_time = answer.log_append_time_ms;
             let outcome = Outcome::Delivered {
                 base_offset: answer.base_offset,
-                log_append_time: (append_time >= 0).then_some(Timestamp::from_millis(append_time)),
+                log_append_time: log_append_time(&batch, answer.log_append_time_ms),
                 log_start_offset: answer.log_start_offset,
             };
             self.report(partition, batch, outcome);
@@ -173,6 +172,14 @@ impl Producer {
         };
         self.report(partition, batch, outcome);
     }
+}
+
+/// For a duplicate, a broker reports the batch's largest timestamp as the append time even if the topic uses CreateTime.
+fn log_append_time(batch: &Sealed, millis: i64) -> Option<Timestamp> {
+    let reported = (millis >= 0).then_some(Timestamp::from_millis(millis));
+    let may_be_duplicate = batch.stamp.is_some() && batch.transmissions > 1;
+    let timestamps = batch.records.iter().map(|record| record.timestamp);
+    reported.filter(|_| !(may_be_duplicate && timestamps.max() == reported))
 }
 
 /// Says whether a broker answers so only if it did not append the batch.

@@ -65,7 +65,9 @@ impl Producer {
         for (partition, queue) in &self.queues {
             let idempotent = self.idempotent.as_ref();
             if !queue.can_send(now, ordered)
-                || idempotent.is_some_and(|state| !state.may_send(now, partition, queue))
+                || idempotent.is_some_and(|state| {
+                    !state.may_send(now, &self.network.cluster, partition, queue)
+                })
             {
                 continue;
             }
@@ -168,7 +170,8 @@ impl Producer {
             room = room.saturating_sub(size);
             if let Some(mut batch) = queue.ready.pop_front() {
                 if let Some(sequencer) = sequencer(&mut self.idempotent, &partition) {
-                    sequencer.prepare(&mut batch, queue.in_flight.is_empty());
+                    let leader_epoch = self.network.cluster.leader_epoch(&partition);
+                    sequencer.prepare(&mut batch, leader_epoch, queue.in_flight.is_empty());
                 }
                 let first = batch.first;
                 let asked = Asked {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Acks, Failure, Producer, ProducerConfig, Request, queue::Queue, sequencer::Sequencer};
 use crate::{
     batch::ProducerState,
-    client::{ClientConfig, hedge::Hedge, network::Peer, request::check},
+    client::{ClientConfig, Cluster, hedge::Hedge, network::Peer, request::check},
     ids::TopicPartition,
     planted::Planted,
     protocol::{
@@ -41,10 +41,16 @@ pub(super) struct IdempotentState {
 }
 
 impl IdempotentState {
-    pub(super) fn may_send(&self, now: Instant, partition: &TopicPartition, queue: &Queue) -> bool {
-        self.sequencers
-            .get(partition)
-            .is_some_and(|sequencer| sequencer.may_send(now, queue))
+    pub(super) fn may_send(
+        &self,
+        now: Instant,
+        cluster: &Cluster,
+        partition: &TopicPartition,
+        queue: &Queue,
+    ) -> bool {
+        self.sequencers.get(partition).is_some_and(|sequencer| {
+            sequencer.may_send(now, cluster.leader_epoch(partition), queue)
+        })
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {

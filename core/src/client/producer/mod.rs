@@ -367,11 +367,11 @@ impl Producer {
     }
 
     fn report(&mut self, partition: TopicPartition, batch: Sealed, outcome: Outcome) {
-        if let Some(sequencer) =
-            sequencer(&mut self.idempotent, &partition).filter(|_| batch.stamp.is_some())
+        if let Some(sequencer) = sequencer(&mut self.idempotent, &partition)
+            && let Some(stamp) = batch.stamp
         {
             match outcome {
-                Outcome::Delivered { .. } => sequencer.on_delivered(self.now),
+                Outcome::Delivered { .. } => sequencer.on_delivered(self.now, stamp),
                 _ => sequencer.on_abandoned(),
             }
         }

@@ -6,6 +6,7 @@
 use super::queue::{Queue, Sealed};
 use crate::{
     batch::{ProducerState, increment_sequence},
+    ids::Epoch,
     time::Instant,
 };
 
@@ -13,7 +14,7 @@ use crate::{
 const WINDOW: u64 = 5;
 
 /// A broker without state for a producer accepts any sequence number, so a batch could overtake a rejected one. Batches are
-/// therefore pipelined only this long after an acknowledgement, which proves that the state exists.
+/// therefore pipelined only this long after an acknowledgement from the current leader, which proves that it has the state.
 const PIPELINE_MS: u64 = 10_000;
 
 /// The identity of a batch.
@@ -24,6 +25,8 @@ pub(super) struct Stamp {
     index: u64,
     /// Whether all earlier batches were resolved at the last transmission.
     pub(super) sent_as_oldest: bool,
+    /// The leader epoch at the last transmission.
+    leader_epoch: Option<Epoch>,
 }
 
 impl Stamp {
@@ -50,6 +53,8 @@ pub(super) struct Sequencer {
     next: Stamp,
     health: Health,
     pipeline_until: Instant,
+    /// The leader epoch of the last acknowledgement.
+    acknowledged_in: Option<Epoch>,
 }
 
 impl Sequencer {
@@ -59,19 +64,27 @@ impl Sequencer {
                 state,
                 index: 0,
                 sent_as_oldest: true,
+                leader_epoch: None,
             },
             health: Health::Contiguous,
             pipeline_until: Instant::ORIGIN,
+            acknowledged_in: None,
         }
     }
 
     /// Returns whether the first ready batch of `queue` may be sent.
-    pub(super) fn may_send(&self, now: Instant, queue: &Queue) -> bool {
+    pub(super) fn may_send(
+        &self,
+        now: Instant,
+        leader_epoch: Option<Epoch>,
+        queue: &Queue,
+    ) -> bool {
         if has_retry(queue) {
             return self.health != Health::Gap && queue.in_flight.is_empty();
         }
         let may_follow = |batch: &Sealed| {
             now < self.pipeline_until
+                && self.acknowledged_in == leader_epoch
                 && batch.transmissions == 1
                 && batch
                     .stamp
@@ -81,19 +94,27 @@ impl Sequencer {
     }
 
     /// Prepares a batch for transmission, numbering it if it has no number.
-    pub(super) fn prepare(&mut self, batch: &mut Sealed, sent_as_oldest: bool) {
+    pub(super) fn prepare(
+        &mut self,
+        batch: &mut Sealed,
+        leader_epoch: Option<Epoch>,
+        sent_as_oldest: bool,
+    ) {
         if let Some(stamp) = &mut batch.stamp {
             stamp.sent_as_oldest = sent_as_oldest;
+            stamp.leader_epoch = leader_epoch;
         } else {
             batch.set_stamp(Stamp {
                 sent_as_oldest,
+                leader_epoch,
                 ..self.next
             });
             self.next = self.next.after(batch);
         }
     }
 
-    pub(super) const fn on_delivered(&mut self, now: Instant) {
+    pub(super) const fn on_delivered(&mut self, now: Instant, stamp: Stamp) {
+        self.acknowledged_in = stamp.leader_epoch;
         self.pipeline_until = now.plus_millis(PIPELINE_MS);
     }
 

@@ -78,8 +78,8 @@ impl Log {
         base
     }
 
-    /// Appends a batch under Kafka's sequence rules.
-    fn produce(&mut self, bytes: &Bytes) -> Result<Offset, ErrorCode> {
+    /// Appends a batch under Kafka's sequence rules; returns the offset and append time to report.
+    fn produce(&mut self, bytes: &Bytes) -> Result<(Offset, i64), ErrorCode> {
         let new = BatchIter::new(bytes, 0)
             .with_crc()
             .next()
@@ -106,7 +106,7 @@ impl Log {
                 (batch.producer_epoch(), batch.base_sequence(), batch.count())
             };
             if let Some(original) = recent.iter().find(|old| identity(old) == identity(&new)) {
-                return Ok(original.base_offset());
+                return Ok((original.base_offset(), original.max_timestamp()));
             }
             let expected = if new.producer_epoch() == last.producer_epoch() {
                 last.last_sequence() + 1
@@ -117,7 +117,7 @@ impl Log {
                 return Err(ErrorCode::OutOfOrderSequenceNumber);
             }
         }
-        Ok(self.append(bytes))
+        Ok((self.append(bytes), -1))
     }
 
     fn read(&self, offset: Offset, max: usize) -> Bytes {
@@ -423,8 +423,10 @@ impl Cast {
                     Some(log) if !error.is_error() => log.produce(asked.records.as_ref().unwrap()),
                     _ => Err(error),
                 };
-                let (base_offset, error) =
-                    (appended.unwrap_or(-1), appended.err().unwrap_or_default());
+                let ((base_offset, log_append_time_ms), error) = (
+                    appended.unwrap_or((-1, -1)),
+                    appended.err().unwrap_or_default(),
+                );
                 partitions.push(ProducePartitionResponse {
                     index: asked.index,
                     error_code: error,
@@ -432,6 +434,7 @@ impl Cast {
                         .is_error()
                         .then(|| KafkaString::from(REASON.to_owned())),
                     base_offset,
+                    log_append_time_ms,
                     ..Default::default()
                 });
             }

@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
-    broker::{Cast, Mishap, topic_partition},
+    broker::{Cast, Log, Mishap, topic_partition},
     world::World,
 };
 use crate::{
@@ -62,6 +62,12 @@ fn checked_log(world: &World<Producer>) -> Vec<u64> {
     for report in &world.events {
         for (token, offset, _) in report.delivered() {
             assert_eq!(log[usize::try_from(offset).unwrap()], token);
+        }
+        if let Outcome::Delivered {
+            log_append_time, ..
+        } = report.outcome
+        {
+            assert_eq!(log_append_time, None);
         }
         if matches!(report.outcome, Outcome::Failed(_)) {
             assert!(
@@ -149,6 +155,32 @@ fn batches_behind_a_rejected_one_are_renumbered_even_in_the_last_epoch() {
         assert_eq!(checked_log(&world), (0..4).chain(8..40).collect::<Vec<_>>());
         assert_eq!(world.cast.asked(ApiKey::InitProducerId), ids);
     }
+}
+
+#[test]
+fn no_batch_overtakes_another_on_a_new_leader_without_producer_state() {
+    let mut world = world(Idempotence::Required, 120_000);
+    send(&mut world, 0..4);
+    world.run_for(200);
+    world.events.clear();
+    world.cast.down.push(1);
+    world.cut(1);
+    world.run_for(10);
+    world.cast.logs.insert(
+        topic_partition("t", 0),
+        Log {
+            leader: 2,
+            epoch: 4,
+            ..Log::default()
+        },
+    );
+    world.cast.mishaps.push_back((
+        ApiKey::Produce,
+        Mishap::Refuse(ErrorCode::NotEnoughReplicas),
+    ));
+    send(&mut world, 4..20);
+    world.run_for(5_000);
+    assert_eq!(checked_log(&world).len(), 16);
 }
 
 #[test]
