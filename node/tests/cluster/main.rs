@@ -6,6 +6,7 @@
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
 
+mod java;
 mod load;
 mod scenarios;
 mod verify;

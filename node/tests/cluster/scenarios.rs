@@ -7,6 +7,7 @@ use std::{
 };
 
 use crate::{
+    java,
     links::Links,
     load::{Acknowledged, Dice, Load, Outcome},
     trio::{PARTITIONS, Trio},
@@ -23,13 +24,17 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 6] = [
+pub(crate) const ALL: [(&str, Scenario); 7] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
     ("all brokers killed at once", all_killed),
     ("broker frozen for longer than every timeout", frozen),
     ("links cut one way", cut_one_way),
+    (
+        "java clients lose leader and coordinator",
+        java::leader_and_coordinator_killed,
+    ),
 ];
 
 /// Three nodes with a load, and all that they have promised.

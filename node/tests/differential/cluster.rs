@@ -19,6 +19,9 @@ process.roles=broker,controller
 controller.listener.names=CONTROLLER
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT
 offsets.topic.replication.factor=1
+offsets.topic.num.partitions=3
+group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 log.flush.interval.messages=1
@@ -80,7 +83,13 @@ struct Node {
 
 impl Cluster {
     /// Starts nodes on fresh folders, all at once, and waits until each knows all.
-    pub(crate) fn start(name: &str, software: &Software, work: &Path, size: usize) -> Self {
+    pub(crate) fn start(
+        name: &str,
+        software: &Software,
+        work: &Path,
+        size: usize,
+        more: &str,
+    ) -> Self {
         let free = free_ports::<9>();
         let (ports, _) = free.as_chunks::<3>();
         let ports = &ports[..size];
@@ -94,7 +103,7 @@ impl Cluster {
                 served += &format!(",INSIDE://{brokers}");
             }
             let mut settings = format!(
-                "{SETTINGS}node.id={id}\ncontroller.quorum.voters={}\n\
+                "{SETTINGS}{more}node.id={id}\ncontroller.quorum.voters={}\n\
                  listeners={served},CONTROLLER://{controllers}\nadvertised.listeners={served}\n",
                 voters.join(",")
             );

@@ -17,6 +17,7 @@ mod report;
 mod run;
 mod schema;
 mod setup;
+mod timed;
 mod wire;
 
 use std::{
@@ -27,6 +28,7 @@ use std::{
 };
 
 use seedlog_test_support::{broker, raw};
+use serde_json::Value;
 
 use crate::{
     cases::Case,
@@ -92,43 +94,47 @@ fn compare_all(options: &Options) -> Result<bool, String> {
         (cases::all(&schemas), "known_differences")
     };
     let complete = options.words.is_empty();
-    cases.retain(|case| complete || options.words.iter().any(|word| case.name.contains(word)));
+    // Timed cases need brokers with settings of their own.
+    let starts_brokers = options.kafka.is_none() && options.seedlog.is_none();
+    let mut timed = cases::timed(&schemas);
+    let wanted =
+        |case: &Case| complete || options.words.iter().any(|word| case.name.contains(word));
+    cases.retain(wanted);
+    timed.retain(|case| starts_brokers && !options.cluster && wanted(case));
     if options.list {
-        cases.iter().for_each(|case| println!("{}", case.name));
-        println!("{} cases", cases.len());
+        cases
+            .iter()
+            .chain(&timed)
+            .for_each(|case| println!("{}", case.name));
+        println!("{} cases", cases.len() + timed.len());
         return Ok(true);
     }
     let known = KnownDifferences::read(&root.join("tests/differential").join(table))?;
-    let [mut left, mut right] = start(options, &distribution)?;
-    let mut report = Report::new(left.name(), right.name());
-    for (number, case) in cases.iter().enumerate() {
-        let [said, answered] = if options.cluster {
-            // Cases that stop nodes wait most of the time.
-            thread::scope(|scope| {
-                let said = scope.spawn(|| transcript(&schemas, &mut left, case, number, 'a'));
-                let answered = transcript(&schemas, &mut right, case, number, 'b');
-                [said.join().expect("the case ran to its end"), answered]
-            })
-        } else {
-            // Some cases take the time.
-            [(&mut left, 'a'), (&mut right, 'b')]
-                .map(|(cluster, side)| transcript(&schemas, cluster, case, number, side))
-        };
+    let clusters = start(options, &distribution)?;
+    let mut report = Report::new(clusters[0].name(), clusters[1].name());
+    let mut judge = |case: &Case, [left, right]: [Vec<Value>; 2]| {
         if options.show {
-            report.show(case, &said);
+            report.show(case, &left);
         }
-        let found = differences(&said, &answered);
-        let (excused, kept) = found
+        let (excused, kept) = differences(&left, &right)
             .into_iter()
             .partition(|d| !options.against_kafka && known.excuses(&case.name, d));
         report.case(case, excused, kept);
-        for cluster in [&mut left, &mut right] {
-            if let Some(node) = cluster.lost() {
-                let name = cluster.name();
-                return Err(format!("{name}'s node {node} ended during {}", case.name));
-            }
-        }
-    }
+    };
+    let kafka = Software::Kafka(distribution);
+    let other = if options.against_kafka {
+        &kafka
+    } else {
+        &Software::Seedlog
+    };
+    let (results, in_order) = timed::beside(&schemas, &timed, [&kafka, other], || {
+        run_in_order(&schemas, &cases, clusters, &mut judge)
+    });
+    in_order?;
+    timed
+        .iter()
+        .zip(results)
+        .for_each(|(case, transcripts)| judge(case, transcripts));
     let stale = if complete && !options.against_kafka {
         known.stale()
     } else {
@@ -145,6 +151,31 @@ fn compare_all(options: &Options) -> Result<bool, String> {
     Ok(well)
 }
 
+/// Runs each case against both clusters and passes the transcripts to `judge`.
+fn run_in_order(
+    schemas: &Schemas,
+    cases: &[Case],
+    [mut left, mut right]: [Cluster; 2],
+    mut judge: impl FnMut(&Case, [Vec<Value>; 2]),
+) -> Result<(), String> {
+    for (number, case) in cases.iter().enumerate() {
+        // Side by side, because many cases wait most of the time.
+        let transcripts = thread::scope(|scope| {
+            let first = scope.spawn(|| transcript(schemas, &mut left, case, number, 'a'));
+            let second = transcript(schemas, &mut right, case, number, 'b');
+            [first.join().expect("the case ran to its end"), second]
+        });
+        judge(case, transcripts);
+        for cluster in [&mut left, &mut right] {
+            if let Some(node) = cluster.lost() {
+                let name = cluster.name();
+                return Err(format!("{name}'s node {node} ended during {}", case.name));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs one case against one cluster. Both get topic names of the same length, and none is used twice.
 fn transcript(
     schemas: &Schemas,
@@ -152,7 +183,7 @@ fn transcript(
     case: &Case,
     number: usize,
     side: char,
-) -> Vec<serde_json::Value> {
+) -> Vec<Value> {
     let prefix = format!("d{side}{:05}x{number:03}-", std::process::id() % 100_000);
     let mut run = Run::new(schemas, cluster, &prefix);
     (case.script)(&mut run);
@@ -193,7 +224,7 @@ fn start(options: &Options, distribution: &Path) -> Result<[Cluster; 2], String>
     let size = if options.cluster { 3 } else { 1 };
     let kafka = Software::Kafka(distribution.to_owned());
     let started = |name: &str, folder: &str, software: &Software| {
-        Cluster::start(name, software, &work.join(folder), size)
+        Cluster::start(name, software, &work.join(folder), size, "")
     };
     let left = match &options.kafka {
         Some(address) => running("Kafka", address)?,

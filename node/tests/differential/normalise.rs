@@ -26,7 +26,7 @@ const ABOUT_THE_QUORUM: [&str; 5] = [
 pub(crate) const METADATA_ID: &str = "00000000-0000-0000-0000-000000000001";
 
 /// The fields by which the elements of a list are told apart, in order of preference.
-const KEYS: [&str; 12] = [
+const KEYS: [&str; 16] = [
     "resourceName",
     "topic",
     "name",
@@ -39,10 +39,17 @@ const KEYS: [&str; 12] = [
     "apiKey",
     "configName",
     "batchIndex",
+    "groupId",
+    "memberId",
+    "key",
+    "producerId",
 ];
 
 /// Lists whose order is part of the answer.
 const ORDERED: [&str; 2] = ["records", "synonyms"];
+
+/// Lists of plain values that Kafka takes from hash sets.
+const SETS: [&str; 2] = ["partitions", "subscribedTopicNames"];
 
 /// What stands for what in the answers to one case.
 #[derive(Debug)]
@@ -51,6 +58,8 @@ pub(crate) struct Names {
     host: String,
     ports: BTreeMap<i64, String>,
     ids: BTreeMap<String, String>,
+    /// The random parts of member ids, in order of appearance.
+    members: Vec<String>,
     /// An epoch of the quorum, from which those in answers are counted.
     pub(crate) quorum_epoch: Option<i64>,
 }
@@ -62,6 +71,7 @@ impl Names {
             host: cluster.address(1, Listener::Clients).ip().to_string(),
             ports: ports(cluster),
             ids: BTreeMap::new(),
+            members: Vec::new(),
             quorum_epoch: None,
         }
     }
@@ -70,7 +80,7 @@ impl Names {
         &self.prefix
     }
 
-    /// Remembers the ids of topics that an answer names.
+    /// Remembers the ids of topics and members that an answer names.
     pub(crate) fn learn(&mut self, answer: &Value) {
         match answer {
             Value::Array(items) => items.iter().for_each(|item| self.learn(item)),
@@ -81,6 +91,11 @@ impl Names {
                     && id != ZERO_ID
                 {
                     self.ids.insert(id.to_owned(), self.without_prefix(name));
+                }
+                if let Some(random) = text("memberId").and_then(random_part)
+                    && !self.members.iter().any(|known| known == random)
+                {
+                    self.members.push(random.to_owned());
                 }
                 fields.values().for_each(|value| self.learn(value));
             }
@@ -101,6 +116,15 @@ impl Names {
             };
             topics.retain(|topic| topic["errorCode"] != 0 || own(&topic["name"]));
         }
+        if api == "ListGroups"
+            && let Some(groups) = answer["groups"].as_array_mut()
+        {
+            groups.retain(|group| {
+                group["groupId"]
+                    .as_str()
+                    .is_some_and(|id| id.starts_with(&self.prefix))
+            });
+        }
         if ABOUT_THE_QUORUM.contains(&api) || (api == "Fetch" && mentions(request, METADATA_ID)) {
             hide_progress(&mut answer, self.quorum_epoch);
         }
@@ -117,10 +141,13 @@ impl Names {
                 Value::Object(fields.collect())
             }
             Value::Array(items) => {
-                let items: Vec<_> = items
+                let mut items: Vec<_> = items
                     .into_iter()
                     .map(|item| self.value(field, request, item))
                     .collect();
+                if SETS.contains(&field) && items.iter().all(usable) {
+                    items.sort_by_key(Value::to_string);
+                }
                 if ORDERED.contains(&field) {
                     items.into()
                 } else {
@@ -153,6 +180,10 @@ impl Names {
                 let named = self.ids.iter().fold(named, |text, (id, name)| {
                     text.replace(&base64_id(id), &format!("<id of {name}>"))
                 });
+                let members = self.members.iter().enumerate();
+                let named = members.fold(named, |text, (number, id)| {
+                    text.replace(id, &format!("<member {number}>"))
+                });
                 self.without_prefix(&named).into()
             }
         }
@@ -171,7 +202,17 @@ impl Names {
     }
 
     fn without_prefix(&self, text: &str) -> String {
-        text.replace(&self.prefix, "")
+        // Subscriptions and assignments hold topic names as bytes.
+        let in_bytes = wire::hex(self.prefix.as_bytes());
+        text.replace(&self.prefix, "").replace(&in_bytes[2..], "")
+    }
+}
+
+/// The UUID in a generated member id: all of it in base64 (KIP-848), or hyphenated after the client or instance id.
+fn random_part(member: &str) -> Option<&str> {
+    match member.len() {
+        22 => Some(member),
+        length => member.get(length.checked_sub(36)?..),
     }
 }
 

@@ -168,12 +168,13 @@ impl<'a> Run<'a> {
     }
 
     /// Waits for the answer to such a request, and records it.
-    pub(crate) fn end(&mut self, waiting: Waiting) {
+    pub(crate) fn end(&mut self, waiting: Waiting) -> Value {
         self.turn_to(waiting.at);
         let kept = std::mem::replace(&mut self.connection, waiting.connection);
         let outcome = self.outcome(waiting.api, waiting.version, waiting.correlation);
         self.connection = kept;
         self.record(waiting.api, waiting.version, &waiting.body, &outcome, None);
+        outcome.body
     }
 
     /// Sends a request without recording anything.
@@ -324,11 +325,6 @@ impl<'a> Run<'a> {
     pub(crate) fn note_answer(&mut self, api: &str, answer: Value) {
         let answer = self.names.normalise(api, &json!({}), answer);
         self.push(api.to_owned(), json!({ "answer": answer }));
-    }
-
-    /// Lets real time pass.
-    pub(crate) fn pause(&self, duration: Duration) {
-        thread::sleep(duration);
     }
 
     pub(crate) fn exchange_until(

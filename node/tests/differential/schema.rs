@@ -159,10 +159,12 @@ fn message(json: &Value) -> Message {
     let mut common = BTreeMap::new();
     for shared in json["commonStructs"].as_array().into_iter().flatten() {
         let name = shared["name"].as_str().expect("a name").to_owned();
-        common.insert(name, fields(&shared["fields"], &BTreeMap::new()));
+        common.insert(name, fields(&shared["fields"], &common));
     }
+    // Kafka does not serve an unstable version.
+    let unstable = i16::from(json["latestVersionUnstable"] == true);
     Message {
-        valid: valid.from..=valid.to,
+        valid: valid.from..=valid.to - unstable,
         flexible: Versions::of(json, "flexibleVersions"),
         fields: fields(&json["fields"], &common),
     }

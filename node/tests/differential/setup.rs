@@ -1,5 +1,7 @@
 //! What cases need before they begin: topics that are served, and records in them. Nothing of it is compared.
 
+use std::{thread, time::Duration};
+
 use serde_json::{Value, json};
 
 use crate::{batch::Batch, run::Run};
@@ -7,6 +9,11 @@ use crate::{batch::Batch, run::Run};
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 impl Run<'_> {
+    /// Lets real time pass.
+    pub(crate) fn pause(&self, duration: Duration) {
+        thread::sleep(duration);
+    }
+
     /// Set-up: a topic with default configs, usable when this returns. Gives its full name.
     pub(crate) fn create_topic(&mut self, label: &str, partitions: i32) -> String {
         self.create_topic_with(label, partitions, &[])

@@ -73,10 +73,8 @@ impl Kcat {
                 "-X",
                 &acks,
                 "-X",
-                "enable.idempotence=false",
-                "-X",
-                // One request at a time keeps the order of reports where something is sent again.
-                pace.map_or("retries=0", |_| "max.in.flight.requests.per.connection=1"),
+                // Idempotence keeps retried records, and so their reports, in order.
+                pace.map_or("retries=0", |_| "enable.idempotence=true"),
                 "-X",
                 "linger.ms=100",
             ]);

@@ -1,4 +1,5 @@
-//! Clients that are not ours, against our broker: kcat, kafka-python, confluent-kafka, Kafka's Java client and franz-go.
+//! Foreign clients against the broker: a matrix of producers, codecs and consumers, edge cases, and applications on default
+//! settings. The filter `dev/defaults/` is a short smoke test with every client.
 //!
 //! In the end three brokers are restarted in turn while all clients produce and consume.
 //!
@@ -8,6 +9,7 @@
 //! the one just built.
 
 mod cases;
+mod defaults;
 mod kcat;
 mod matrix;
 mod rolling;
@@ -34,10 +36,11 @@ fn main() -> ExitCode {
     let kafka = against_kafka.then(|| tools::install("kafka-jars", "kafka-4.3.1"));
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("foreign-clients");
     fs::create_dir_all(&work).expect("a folder below target/ can be made");
-    let mut suite = Suite::start(&work, &tools, kafka);
+    let mut suite = Suite::start(&work, &tools, kafka.clone());
     let wanted = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word));
     matrix::run(&mut suite, &wanted);
     cases::run(&mut suite, &wanted);
+    defaults::run(&mut suite, &wanted, &tools, &work, kafka.as_deref());
     if !against_kafka && wanted("rolling_restart") {
         rolling::run(&mut suite, &tools, &work.join("rolling"));
     }

@@ -1,7 +1,7 @@
 //! Three processes are restarted one after another while every client produces with acks=all and consumes.
 //!
 //! Every record that a client says was acknowledged must be at the offset that it was told, whole, and every reader must see
-//! the same. Idempotence is off, so a record whose answer was lost with its leader may be there twice.
+//! the same. All producers are idempotent, so no record may be there twice.
 
 use std::{
     collections::BTreeSet,
@@ -323,7 +323,6 @@ fn judge(
     tail: &[Record],
 ) -> Result<String, String> {
     let topic = &producer.topic;
-    let mut twice = 0;
     for partition in 0..producer.partitions {
         let end = trio.wait_for("the end of a partition", || end_of(trio, topic, partition));
         let count = usize::try_from(end).map_err(|e| e.to_string())?;
@@ -362,10 +361,15 @@ fn judge(
         if let Some(other) = stored.iter().find(|stored| !wanted.contains(&stored.value)) {
             return Err(format!("nobody sent {other:?}"));
         }
-        twice += count - wanted.len();
+        if count != wanted.len() {
+            return Err(format!(
+                "partition {partition} has {} duplicates",
+                count - wanted.len()
+            ));
+        }
     }
     Ok(format!(
-        "{} records acknowledged, all in place, {twice} twice",
+        "{} records acknowledged, all in place, none twice",
         sent.len()
     ))
 }

@@ -2,10 +2,13 @@
 
 use std::{
     net::SocketAddr,
+    panic::{self, AssertUnwindSafe},
     path::{Path, PathBuf},
     thread,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
+
+use seedlog_test_support::application::Applications;
 
 use crate::{
     broker::{Process, Site},
@@ -19,6 +22,7 @@ use crate::{
 /// A running broker with everything that is pointed at it.
 pub(crate) struct Suite {
     pub(crate) clients: Vec<Box<dyn Client>>,
+    pub(crate) applications: Applications,
     pub(crate) proxy: Proxy,
     site: Site,
     kafka: Option<PathBuf>,
@@ -40,6 +44,7 @@ impl Suite {
         }
         let mut suite = Self {
             clients,
+            applications: Applications::new(tools, &[proxy.address()], &work.join("applications")),
             proxy,
             site,
             kafka,
@@ -108,8 +113,14 @@ impl Suite {
         check: impl FnOnce(&mut Self) -> Result<String, String>,
     ) {
         let from = Instant::now();
-        let said = check(self);
-        let seconds = from.elapsed().as_secs_f32();
+        let result = panic::catch_unwind(AssertUnwindSafe(|| check(self)));
+        let result = result.unwrap_or_else(|_| Err("see the panic above".to_owned()));
+        self.report(name, result, from.elapsed());
+    }
+
+    /// Prints and counts the result of a check.
+    pub(crate) fn report(&mut self, name: &str, said: Result<String, String>, elapsed: Duration) {
+        let seconds = elapsed.as_secs_f32();
         match said {
             Ok(said) => {
                 self.passed += 1;

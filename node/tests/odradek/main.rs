@@ -25,22 +25,18 @@ use crate::{
 };
 
 /// What Seedlog serves, as the first part of a check's name.
-const SERVED: [&str; 6] = [
+const SERVED: [&str; 11] = [
     "api-versions/",
     "metadata/",
     "produce/",
     "fetch/",
     "list-offsets/",
     "create-topics/",
-];
-
-/// A check of what is served, whose area has others of what is not.
-const DELETE_TOPICS: &str = "admin/delete-topics-removes-the-topic";
-
-/// Checks of idempotent producers, which Seedlog does not know yet.
-const IDEMPOTENCE: [&str; 2] = [
-    "produce/idempotent-retry-is-deduped",
-    "produce/sequence-gap-is-refused",
+    "admin/",
+    "find-coordinator/",
+    "groups/",
+    "consumer-group/",
+    "offsets/",
 ];
 
 fn main() -> ExitCode {
@@ -98,10 +94,11 @@ fn check(tool: &Path, baseline: &Path, work: &Path) -> ExitCode {
     judge("one broker", &Run::of(tool, addresses[0], &compared));
     drop(one);
 
-    let (_three, addresses) = start(3, work);
     // One after another: some checks want an answer within a quarter of a second.
-    for entry in 0..addresses.len() {
-        let router = Router::before(addresses.clone(), entry);
+    for entry in 0..3 {
+        // A new cluster each time: the tool reuses its group ids and leaves members behind.
+        let (_three, addresses) = start(3, work);
+        let router = Router::before(addresses, entry);
         let run = Run::of(tool, router, &compared);
         judge(&format!("three brokers through broker {}", entry + 1), &run);
     }
@@ -167,9 +164,7 @@ impl Run {
         let mut wrong = Vec::new();
         let mut served = 0;
         for (name, (status, observed)) in &self.outcomes {
-            let is_served = SERVED.iter().any(|area| name.starts_with(area))
-                && !IDEMPOTENCE.contains(&name.as_str());
-            if is_served || name == DELETE_TOPICS {
+            if SERVED.iter().any(|area| name.starts_with(area)) {
                 served += 1;
                 if status != "pass" {
                     wrong.push(format!("{name}: {status}: {observed}"));

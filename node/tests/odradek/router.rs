@@ -1,4 +1,5 @@
-//! What a client of several brokers does and odradek-accept does not: it sends what is for a partition to the partition's leader.
+//! What a client of several brokers does and odradek-accept does not: it sends what is for a partition to the partition's leader,
+//! and group requests to the group's coordinator.
 //!
 //! The tool speaks to one address alone, whoever leads the topic that it made there. Behind this router that address is a whole
 //! cluster. Frames pass unchanged in both directions. What is for no leader goes where the connection's last request went, so
@@ -14,8 +15,10 @@ use std::{
 use bytes::Bytes;
 use seedlog_core::protocol::{
     DecodeLimits, KafkaString, KafkaUuid, Listener, RequestBody, decode_request, decode_response,
-    encode_request, messages::MetadataRequestData,
+    encode_request,
+    messages::{FindCoordinatorRequestData, MetadataRequestData},
 };
+use seedlog_test_support::raw::Connection;
 
 /// A listening router; it ends with the process.
 #[derive(Debug)]
@@ -54,6 +57,8 @@ fn serve(mut client: TcpStream, entry: SocketAddr) -> io::Result<()> {
             && let Some(leader) = leader_of(&topic, entry)?
         {
             at = leader;
+        } else if let Some(group) = group_of(&frame) {
+            at = coordinator_of(group, entry)?;
         }
         let broker = match connections.entry(at) {
             Entry::Occupied(known) => known.into_mut(),
@@ -116,6 +121,34 @@ fn topic_of(frame: &Bytes) -> Option<Topic> {
         RequestBody::ListOffsets(list) => Some(Topic::Name(list.topics.first()?.name.clone())),
         _ => None,
     }
+}
+
+fn group_of(frame: &Bytes) -> Option<KafkaString> {
+    let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
+    Some(match request.body {
+        RequestBody::JoinGroup(body) => body.group_id,
+        RequestBody::SyncGroup(body) => body.group_id,
+        RequestBody::Heartbeat(body) => body.group_id,
+        RequestBody::LeaveGroup(body) => body.group_id,
+        RequestBody::ConsumerGroupHeartbeat(body) => body.group_id,
+        RequestBody::OffsetCommit(body) => body.group_id,
+        RequestBody::OffsetFetch(body) => body
+            .groups
+            .first()
+            .map_or(body.group_id, |group| group.group_id.clone()),
+        RequestBody::DescribeGroups(body) => body.groups.first()?.clone(),
+        _ => return None,
+    })
+}
+
+/// A group's coordinator, or `broker` itself while there is none.
+fn coordinator_of(key: KafkaString, broker: SocketAddr) -> io::Result<SocketAddr> {
+    let request = FindCoordinatorRequestData {
+        key,
+        ..Default::default()
+    };
+    let port = Connection::open(broker)?.call(3, &request)?.port;
+    Ok(u16::try_from(port).map_or(broker, |port| SocketAddr::new(broker.ip(), port)))
 }
 
 /// Who leads partition 0 of a topic, as a broker knows it.

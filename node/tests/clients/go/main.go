@@ -99,12 +99,15 @@ func produce(j job) (answer, error) {
 	options := []kgo.Opt{
 		seeds(j),
 		kgo.AllowAutoTopicCreation(),
-		kgo.DisableIdempotentWrite(),
 		kgo.RequiredAcks(acks[j.Acks]),
 		kgo.ProducerBatchCompression(codecs[j.Codec]),
-		kgo.ProducerBatchMaxBytes(8<<20),
+		kgo.ProducerBatchMaxBytes(8 << 20),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerLinger(100 * time.Millisecond),
+	}
+	if j.Acks != "all" {
+		// franz-go rejects this combination, where other clients turn idempotence off.
+		options = append(options, kgo.DisableIdempotentWrite())
 	}
 	if j.PaceMs == 0 {
 		// A slow job is to outlast failures, any other is not to hide them.

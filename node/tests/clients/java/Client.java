@@ -71,10 +71,6 @@ public final class Client {
         settings.put("bootstrap.servers", job.get("bootstrap").asText());
         settings.put("compression.type", job.get("codec").asText());
         settings.put("acks", job.get("acks").asText());
-        settings.put("enable.idempotence", false);
-        if (!job.has("pace_ms")) {
-            settings.put("retries", 0);
-        }
         settings.put("linger.ms", 100);
         settings.put("max.request.size", 8 << 20);
         List<Future<RecordMetadata>> sent = new ArrayList<>();
@@ -202,7 +198,6 @@ public final class Client {
     private static KafkaConsumer<byte[], byte[]> consumer(JsonNode job) {
         Map<String, Object> settings = new HashMap<>();
         settings.put("bootstrap.servers", job.get("bootstrap").asText());
-        settings.put("enable.auto.commit", false);
         settings.put("auto.offset.reset", "none");
         if (job.has("fetch_bytes")) {
             settings.put("fetch.max.bytes", job.get("fetch_bytes").asInt());

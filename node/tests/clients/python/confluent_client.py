@@ -11,14 +11,13 @@ from jobs import decoded, encoded
 
 
 def produce(job):
-    # A slow job is to outlast failures, any other is not to hide them.
-    retries = {} if "pace_ms" in job else {"retries": 0}
+    # A paced job must outlast failures without duplicates; any other job must not hide them.
+    retries = {"enable.idempotence": True} if "pace_ms" in job else {"retries": 0}
     producer = Producer(
         {
             "bootstrap.servers": job["bootstrap"],
             "compression.type": job["codec"],
             "acks": job["acks"],
-            "enable.idempotence": False,
             "linger.ms": 100,
             "message.max.bytes": 8 << 20,
             **retries,
@@ -61,7 +60,6 @@ def consumer_of(job):
         {
             "bootstrap.servers": job["bootstrap"],
             "group.id": "unused",
-            "enable.auto.commit": False,
             "auto.offset.reset": "error",
             **limits,
         }

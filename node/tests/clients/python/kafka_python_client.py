@@ -25,16 +25,12 @@ def sent(producer, job):
 
 
 def produce(job):
-    # A slow job is to outlast failures, any other is not to hide them.
-    retries = {} if "pace_ms" in job else {"retries": 0}
     producer = KafkaProducer(
         bootstrap_servers=job["bootstrap"],
         compression_type=None if job["codec"] == "none" else job["codec"],
         acks="all" if job["acks"] == "all" else int(job["acks"]),
-        enable_idempotence=False,
         linger_ms=100,
         max_request_size=8 << 20,
-        **retries,
     )
     try:
         futures = list(sent(producer, job))
@@ -49,9 +45,7 @@ def assigned(job):
     limits = {}
     if "fetch_bytes" in job:
         limits = {"fetch_max_bytes": job["fetch_bytes"], "max_partition_fetch_bytes": job["fetch_bytes"]}
-    consumer = KafkaConsumer(
-        bootstrap_servers=job["bootstrap"], group_id=None, enable_auto_commit=False, auto_offset_reset="none", **limits
-    )
+    consumer = KafkaConsumer(bootstrap_servers=job["bootstrap"], auto_offset_reset="none", **limits)
     partition = TopicPartition(job["topic"], job["partition"])
     consumer.assign([partition])
     return consumer, partition

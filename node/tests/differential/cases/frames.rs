@@ -10,6 +10,7 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
     headers(cases);
     bodies(cases);
     for api in APIS.into_iter().filter(|api| *api != "ApiVersions") {
+        let key = cases.schemas.api(api).key;
         let valid = cases.valid(api);
         let mut versions = vec![valid.start() - 1, valid.end() + 1, -1, i16::MAX];
         if *valid.start() == 0 {
@@ -21,31 +22,11 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
                 let mut frame = header[..15].to_vec();
                 frame[2..4].copy_from_slice(&version.to_be_bytes());
                 frame.extend([0; 40]);
-                run_api_key(api, &mut frame);
+                frame[..2].copy_from_slice(&key.to_be_bytes());
                 run.raw("unsupported version", &frame);
             });
         }
     }
-}
-
-fn run_api_key(api: &str, frame: &mut [u8]) {
-    let key: i16 = match api {
-        "Produce" => 0,
-        "Fetch" => 1,
-        "ListOffsets" => 2,
-        "Metadata" => 3,
-        "CreateTopics" => 19,
-        "DeleteTopics" => 20,
-        "DeleteRecords" => 21,
-        "DescribeConfigs" => 32,
-        "CreatePartitions" => 37,
-        "IncrementalAlterConfigs" => 44,
-        "ElectLeaders" => 43,
-        "DescribeQuorum" => 55,
-        "DescribeCluster" => 60,
-        other => panic!("no key for {other}"),
-    };
-    frame[..2].copy_from_slice(&key.to_be_bytes());
 }
 
 fn sizes(cases: &mut Cases<'_>) {

@@ -20,6 +20,8 @@ mod features;
 mod fetch;
 mod fetch_sessions;
 mod frames;
+mod groups;
+mod idempotence;
 mod list_offsets;
 mod listings;
 mod metadata;
@@ -35,21 +37,36 @@ use serde_json::{Value, json};
 use crate::{run::Run, schema::Schemas};
 
 /// The APIs of this suite.
-const APIS: [&str; 14] = [
+const APIS: [&str; 29] = [
     "ApiVersions",
+    "ConsumerGroupDescribe",
+    "ConsumerGroupHeartbeat",
     "CreatePartitions",
     "CreateTopics",
+    "DeleteGroups",
     "DeleteRecords",
     "DeleteTopics",
     "DescribeCluster",
     "DescribeConfigs",
+    "DescribeGroups",
+    "DescribeProducers",
     "DescribeQuorum",
     "ElectLeaders",
     "Fetch",
+    "FindCoordinator",
+    "Heartbeat",
     "IncrementalAlterConfigs",
+    "InitProducerId",
+    "JoinGroup",
+    "LeaveGroup",
+    "ListGroups",
     "ListOffsets",
     "Metadata",
+    "OffsetCommit",
+    "OffsetDelete",
+    "OffsetFetch",
     "Produce",
+    "SyncGroup",
 ];
 
 /// A named script; the name is a claim with the API and version in front.
@@ -104,7 +121,21 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     list_offsets::add(&mut cases);
     delete_records::add(&mut cases);
     elect_leaders::add(&mut cases);
+    idempotence::add(&mut cases);
+    groups::add(&mut cases);
     cases.check();
+    cases.list
+}
+
+/// The cases for `crate::timed`.
+pub(crate) fn timed(schemas: &Schemas) -> Vec<Case> {
+    let mut cases = Cases {
+        schemas,
+        list: Vec::new(),
+    };
+    groups::timers::add(&mut cases);
+    idempotence::add_timed(&mut cases);
+    cases.check_names();
     cases.list
 }
 

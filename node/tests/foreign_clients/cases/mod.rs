@@ -1,5 +1,6 @@
 //! Edges that clients show, most of them known from public reports against other brokers.
 
+mod libraries;
 mod reading;
 mod records;
 mod retention;
@@ -13,7 +14,7 @@ type Case = fn(&mut Suite) -> Verdict;
 
 /// Runs the cases that are wanted.
 pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
-    let cases: [(&str, Case); 18] = [
+    let cases: [(&str, Case); 22] = [
         (
             "newer_api_versions_is_answered_in_the_oldest_form",
             wire::newer_api_versions,
@@ -62,6 +63,13 @@ pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
             "earliest_stays_readable_under_retention",
             retention::retention,
         ),
+        (
+            "library/fresh_record_under_an_old_header",
+            libraries::understated_max_timestamp,
+        ),
+        ("library/large_first_frame", libraries::large_first_frame),
+        ("library/alter_configs", libraries::alter_configs),
+        ("library/log_dirs", libraries::log_dirs),
     ];
     for (name, case) in cases {
         if wanted(name) {

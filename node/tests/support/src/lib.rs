@@ -2,6 +2,7 @@
 
 #![expect(missing_docs, reason = "internal to the tests, not an API")]
 
+pub mod application;
 pub mod broker;
 pub mod client;
 pub mod links;

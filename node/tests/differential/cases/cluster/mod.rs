@@ -2,6 +2,7 @@
 
 mod admin;
 mod controller;
+mod coordinators;
 mod elections;
 mod epochs;
 mod listeners;
@@ -29,6 +30,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     admin::add(cases);
     placement::add(cases);
     losses::add(cases);
+    coordinators::add(cases);
     // Nothing can follow these.
     losses::add_a_stop(cases);
     quorum::add_newer_epochs(cases);

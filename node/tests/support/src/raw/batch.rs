@@ -109,7 +109,7 @@ impl Batch {
                     input.varint(),
                 );
                 let key = input.varint();
-                assert_eq!(key, -1, "these records have no key");
+                input.take(usize::try_from(key).unwrap_or(0));
                 let size = input.varint();
                 let value = input.take(usize::try_from(size).expect("a value")).to_vec();
                 assert_eq!(input.varint(), 0, "these records have no headers");
