@@ -270,7 +270,7 @@ impl Cluster {
         match self.askers.remove(&ticket) {
             Some(Asker::Call(call, refusal)) => {
                 let reply = match reply {
-                    AnyReply::Public(ControllerReply::NotController) => refusal,
+                    AnyReply::Public(ControllerReply::NotController) => *refusal,
                     reply => reply,
                 };
                 let event = ClusterEvent::Reply(ReplyTo::Call(call), reply);

@@ -81,7 +81,7 @@ enum Asker {
     /// This node itself, or one of its clients.
     Errand(ErrandId),
     /// Another node, or a client of the controller's listener; and what they hear if nobody decides.
-    Call(Call, AnyReply),
+    Call(Call, Box<AnyReply>),
 }
 
 /// The machine.
@@ -242,7 +242,8 @@ impl Cluster {
         let request = request.into();
         let refusal = request.rejected(ErrorCode::NotController, Some(&message));
         let ticket = self.ticket();
-        self.askers.insert(ticket, Asker::Call(call, refusal));
+        self.askers
+            .insert(ticket, Asker::Call(call, Box::new(refusal)));
         self.decide_here(now, ticket, request);
     }
 

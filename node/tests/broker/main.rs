@@ -6,6 +6,7 @@
 )]
 
 mod driver;
+mod formats;
 mod kills;
 mod memory;
 mod records;

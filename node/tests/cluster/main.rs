@@ -5,10 +5,12 @@
 //! Run it with `cargo test -p seedlog --test cluster`. After `--`: words that the names of scenarios must contain,
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
+//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names.
 
 mod java;
 mod load;
 mod scenarios;
+mod upgrade;
 mod verify;
 
 use std::{
@@ -23,23 +25,30 @@ use seedlog_test_support::{links, raw, trio};
 struct Arguments {
     session_timeout_ms: u64,
     seed: u64,
+    upgrade: bool,
     words: Vec<String>,
 }
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
-        eprintln!("expected words, --session-timeout=MS, --seed=N");
+        eprintln!("expected words, --session-timeout=MS, --seed=N, --upgrade");
         return ExitCode::from(2);
     };
     let Arguments {
         session_timeout_ms,
         seed,
+        upgrade,
         words,
     } = arguments;
     println!("broker.session.timeout.ms={session_timeout_ms}, seed {seed}");
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("cluster");
     let mut passed = 0;
-    for (name, scenario) in scenarios::ALL {
+    let all: &[_] = if upgrade {
+        &upgrade::ALL
+    } else {
+        &scenarios::ALL
+    };
+    for &(name, scenario) in all {
         if !(words.is_empty() || words.iter().any(|word| name.contains(word))) {
             continue;
         }
@@ -68,12 +77,14 @@ fn arguments() -> Option<Arguments> {
     let mut found = Arguments {
         session_timeout_ms: 9_000,
         seed: now.unwrap_or(Duration::ZERO).as_secs(),
+        upgrade: false,
         words: Vec::new(),
     };
     for word in std::env::args().skip(1) {
         match word.split_once('=') {
             Some(("--session-timeout", value)) => found.session_timeout_ms = value.parse().ok()?,
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
+            None if word == "--upgrade" => found.upgrade = true,
             _ if word.starts_with('-') => return None,
             _ => found.words.push(word),
         }

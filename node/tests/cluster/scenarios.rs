@@ -38,8 +38,8 @@ pub(crate) const ALL: [(&str, Scenario); 7] = [
 ];
 
 /// Three nodes with a load, and all that they have promised.
-struct Run {
-    trio: Trio,
+pub(crate) struct Run {
+    pub(crate) trio: Trio,
     acknowledged: Acknowledged,
     round: u64,
     gaps: Vec<Duration>,
@@ -48,7 +48,13 @@ struct Run {
 
 impl Run {
     fn begin(setting: &Setting, links: Option<&Links>) -> Self {
-        let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, links);
+        Self::on(
+            setting,
+            Trio::new(&setting.folder, setting.session_timeout_ms, links),
+        )
+    }
+
+    pub(crate) fn on(setting: &Setting, mut trio: Trio) -> Self {
         trio.begin();
         Self {
             trio,
@@ -60,7 +66,7 @@ impl Run {
     }
 
     /// Does something under load, and checks everything once all replicas are in sync again.
-    fn round(&mut self, what: &str, act: impl FnOnce(&mut Trio, &Load)) {
+    pub(crate) fn round(&mut self, what: &str, act: impl FnOnce(&mut Trio, &Load)) {
         self.round += 1;
         let load = Load::begin(&self.trio.addresses(), self.round);
         load.await_answers(50);
@@ -87,7 +93,7 @@ impl Run {
         );
     }
 
-    fn end(mut self) -> String {
+    pub(crate) fn end(mut self) -> String {
         verify::copies(&mut self.trio);
         let promised: usize = self
             .acknowledged

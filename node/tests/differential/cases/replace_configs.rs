@@ -52,14 +52,20 @@ fn topics(cases: &mut Cases<'_>) {
             record_configs(run, TOPIC, &name, &["retention.bytes", "segment.ms"]);
         });
     }
+    cases.one(API, 2, "resource_named_twice", |run| {
+        let topic = run.create_topic("t", 1);
+        let resources = [
+            resource(TOPIC, &topic, &[]),
+            resource(TOPIC, &topic, &[VALID]),
+        ];
+        run.send_oddity(API, 2, &json!({ "resources": resources }));
+    });
     cases.every_version(API, "each_resource_has_its_own_result", |run, version| {
-        let (topic, twice) = (run.create_topic("t", 1), run.topic("twice"));
+        let topic = run.create_topic("t", 1);
         let resources = [
             resource(BROKER, "77", &[]),
             resource(TOPIC, &topic, &[VALID]),
             resource(TOPIC, &run.topic("unknown"), &[VALID]),
-            resource(TOPIC, &twice, &[]),
-            resource(TOPIC, &twice, &[VALID]),
             resource(BROKER, "x", &[]),
             resource(BROKER, "1", &[("log.retention.ms", Some("100000"))]),
             resource(BROKER, "", &[]),

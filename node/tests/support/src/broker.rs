@@ -39,6 +39,7 @@ impl FlushPolicy {
 pub struct Site {
     folder: PathBuf,
     address: SocketAddr,
+    binary: PathBuf,
 }
 
 impl Site {
@@ -80,7 +81,13 @@ impl Site {
         Self {
             folder: folder.to_owned(),
             address,
+            binary: paths::binary(),
         }
+    }
+
+    /// Runs another binary from the next start on.
+    pub fn install(&mut self, binary: &Path) {
+        binary.clone_into(&mut self.binary);
     }
 
     /// Where the broker listens, whatever it advertises.
@@ -120,7 +127,7 @@ impl Site {
     }
 
     fn launch_under(&self, wrapper: &[&str]) -> Process {
-        let binary = paths::binary();
+        let binary = &self.binary;
         let mut command = match wrapper {
             [] => Command::new(binary),
             [first, rest @ ..] => {

@@ -5,6 +5,7 @@
 pub mod application;
 pub mod broker;
 pub mod client;
+pub mod features;
 pub mod links;
 pub mod paths;
 pub mod program;

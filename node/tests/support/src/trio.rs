@@ -104,6 +104,11 @@ impl Trio {
         nodes.map(|node| node.site.address()).collect()
     }
 
+    /// Makes a node run another binary from its next start on.
+    pub fn install(&mut self, id: usize, binary: &Path) {
+        self.nodes[id - 1].site.install(binary);
+    }
+
     /// Starts nodes together, and waits until each is ready.
     pub fn start(&mut self, ids: &[usize]) {
         for id in ids {

@@ -1,0 +1,196 @@
+//! Upgrades from the binary of the first release.
+
+use std::{
+    env, fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use seedlog_core::protocol::ApiKey;
+use seedlog_test_support::{
+    broker::{Process, Site, free_ports},
+    features::{self, eventually, levels},
+    paths,
+};
+
+use crate::{
+    load::Load,
+    scenarios::{Run, Scenario, Setting},
+    trio::{TOPIC, Trio},
+};
+
+pub(crate) const ALL: [(&str, Scenario); 3] = [
+    ("rolling upgrade", rolling_upgrade),
+    ("old dedicated controller", old_controller),
+    ("bootstrap with mixed releases", mixed_bootstrap),
+];
+
+const OLD_LEVELS: [i16; 2] = [1, 0];
+const NEW_LEVELS: [i16; 2] = [2, 1];
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn old_binary() -> PathBuf {
+    env::var_os("SEEDLOG_OLD_BIN")
+        .expect("SEEDLOG_OLD_BIN names the old release; `.ci/long upgrade` builds it")
+        .into()
+}
+
+/// Runs `seedlog cluster upgrade`; the error is its standard error.
+fn finalize(address: SocketAddr) -> Result<(), String> {
+    let output = Command::new(paths::binary())
+        .args(["cluster", "upgrade", "-b", &address.to_string()])
+        .output()
+        .expect("the binary runs");
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(String::from_utf8_lossy(&output.stderr).into_owned())
+}
+
+fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
+    assert!(trio.stop(id).success());
+    trio.install(id, binary);
+    trio.start(&[id]);
+    trio.await_in_sync();
+    load.await_answers(20);
+}
+
+fn assert_not_finalized(address: SocketAddr) {
+    assert_eq!(levels(address), OLD_LEVELS);
+    let apis = features::api_versions(address).api_keys;
+    assert!(
+        apis.iter()
+            .all(|api| api.api_key != ApiKey::InitProducerId.key())
+    );
+    let message = features::find_coordinator(address)
+        .error_message
+        .unwrap_or_default();
+    assert!(
+        message.as_str().contains("seedlog cluster upgrade"),
+        "{message:?}"
+    );
+}
+
+fn rolling_upgrade(setting: &Setting) -> String {
+    let (old, new) = (old_binary(), paths::binary());
+    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    (1..=3).for_each(|id| trio.install(id, &old));
+    let mut run = Run::on(setting, trio);
+    let addresses = run.trio.addresses();
+    run.round("upgrade of each node", |trio, load| {
+        for id in 1..=3 {
+            finalize(addresses[0]).expect_err("a node runs the old release");
+            restart(trio, load, id, &new);
+            assert_not_finalized(addresses[id - 1]);
+        }
+    });
+    run.round("rollback of one node, then kill -9", |trio, load| {
+        restart(trio, load, 2, &old);
+        trio.kill(&[2]);
+        load.await_answers(20);
+        let error = finalize(addresses[0]).expect_err("node 2 last ran the old release");
+        assert!(error.contains("Broker 2"), "{error}");
+        trio.install(2, &new);
+        trio.start(&[2]);
+    });
+    run.round("finalization and another restart", |trio, load| {
+        assert_eq!(finalize(addresses[0]), Ok(()));
+        let ids = [0, 1, 2].map(|index| features::producer_id(addresses[index]));
+        assert!(ids[0] < ids[1] && ids[1] < ids[2], "{ids:?}");
+        features::commit(addresses[0], TOPIC, 7);
+        for id in 1..=3 {
+            restart(trio, load, id, &new);
+            assert_eq!(levels(addresses[id - 1]), NEW_LEVELS);
+        }
+        assert_eq!(features::committed(addresses[0]), Some(7));
+    });
+    run.end()
+}
+
+/// Three dedicated controllers and one broker.
+fn separate_roles(setting: &Setting) -> [Site; 4] {
+    let ports: [SocketAddr; 4] = free_ports();
+    let voters = format!("1@{},2@{},3@{}", ports[0], ports[1], ports[2]);
+    [1, 2, 3, 4].map(|id| {
+        let (role, listener) = if id < 4 {
+            ("controller", "CONTROLLER")
+        } else {
+            ("broker", "PLAINTEXT")
+        };
+        let address = ports[id - 1];
+        let settings = format!(
+            "process.roles={role}\nnode.id={id}\nlisteners={listener}://{address}\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
+        );
+        Site::with(
+            &setting.folder.join(format!("node-{id}")),
+            address,
+            &settings,
+        )
+    })
+}
+
+fn start_all(sites: &[Site; 4]) -> [Process; 4] {
+    let mut processes = sites.each_ref().map(Site::launch);
+    for process in &mut processes {
+        assert!(process.ready(START_TIMEOUT));
+    }
+    processes
+}
+
+fn old_controller(setting: &Setting) -> String {
+    let mut sites = separate_roles(setting);
+    sites[..3]
+        .iter_mut()
+        .for_each(|site| site.install(&old_binary()));
+    let [first, second, third, _broker] = start_all(&sites);
+    let broker = sites[3].address();
+    let assert_rejected = |reason: &str| {
+        let error = finalize(broker).expect_err(reason);
+        assert!(error.contains(reason), "{error}");
+        assert_not_finalized(broker);
+    };
+    assert_rejected("older release");
+    let _upgraded = [(0, first), (1, second)].map(|(index, process)| {
+        assert!(process.stop().success());
+        sites[index].install(&paths::binary());
+        sites[index].start()
+    });
+    assert!(third.stop().success());
+    assert_rejected("Controller 3 did not respond");
+    let third = sites[2].start();
+    assert_rejected("Controller 3 does not support");
+    assert!(third.stop().success());
+    sites[2].install(&paths::binary());
+    let third = sites[2].start();
+    assert_eq!(finalize(broker), Ok(()));
+    eventually("the new levels", || {
+        (levels(broker) == NEW_LEVELS).then_some(())
+    });
+
+    assert!(third.stop().success());
+    sites[2].install(&old_binary());
+    let mut third = sites[2].launch();
+    eventually("the old release to exit", || (!third.alive()).then_some(()));
+    let log = fs::read_to_string(sites[2].log()).expect("a log");
+    assert!(log.contains("this release knows up to 1"), "{log}");
+    sites[2].install(&paths::binary());
+    sites[2].start();
+    "finalized only after the last voter was upgraded; the old release then exits".to_owned()
+}
+
+fn mixed_bootstrap(setting: &Setting) -> String {
+    // Elections are random: repeat until a node of the new release has led the bootstrap.
+    eventually("a new node to win the first election", || {
+        let mut sites = separate_roles(setting);
+        sites[2].install(&old_binary());
+        let mut processes = start_all(&sites);
+        assert_not_finalized(sites[3].address());
+        assert!(processes.iter_mut().all(Process::alive));
+        let error = finalize(sites[3].address()).expect_err("a voter runs the old release");
+        error.contains("Controller 3").then_some(())
+    });
+    "the cluster starts at the old release's level".to_owned()
+}
