@@ -298,9 +298,10 @@ fn check_group(
     name: &str,
     configs: &OverrideMap,
 ) -> Result<(), ApiError> {
+    // Not UNSUPPORTED_VERSION, whose message kafka-configs replaces with its own.
     image
         .require(Capability::Groups)
-        .map_err(|message| ApiError::new(ErrorCode::UnsupportedVersion, message))?;
+        .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
     if name.is_empty() {
         let message = "Default group resources are not allowed.";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));

@@ -157,7 +157,10 @@ impl ApiError {
     }
 
     fn wire_message(&self) -> Option<KafkaString> {
-        self.message.as_deref().map(wire_string)
+        // A message may quote a name that fills a wire string by itself, and an oversized one would fail the whole response.
+        let message = self.message.as_deref()?;
+        let end = (0..=message.len().min(0x7fff)).rfind(|end| message.is_char_boundary(*end))?;
+        message.get(..end).map(wire_string)
     }
 }
 

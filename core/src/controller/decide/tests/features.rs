@@ -120,7 +120,7 @@ fn group_version_depends_on_the_metadata_version_which_never_goes_down() {
 fn records_of_level_2_are_not_written_at_level_1() {
     let mut desk = cluster(2);
     assert_eq!(allocate(&mut desk, 10).0, 35);
-    assert_eq!(configure_group(&mut desk), 35);
+    assert_eq!(configure_group(&mut desk), 40);
     let record = ProducerIdsV1 {
         next_producer_id: 1,
     }
@@ -144,4 +144,27 @@ fn producer_id_blocks_and_group_configs_survive_a_snapshot() {
     assert_eq!(desk.image, before);
     assert_eq!(desk.image.group_configs("g").len(), 1);
     assert_eq!(allocate(&mut desk, 10), (0, 1000));
+}
+
+#[test]
+fn error_that_quotes_the_longest_name_fits_a_response() {
+    let mut desk = cluster(2);
+    let name = "é".repeat(16_383);
+    assert!(
+        update(&mut desk, &VoterFeatures::new(), &[(&name, 0, UP)])
+            .unwrap_err()
+            .len()
+            <= 0x7fff
+    );
+    let config = AlterableConfig::default()
+        .with_name(name.into())
+        .with_value(Some(wire_string("1")));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(2)
+        .with_resource_name(wire_string("t"))
+        .with_configs(vec![config]);
+    let request = AlterConfigsRequestData::default().with_resources(vec![resource]);
+    let reply = desk.decide(|image, context, _| replace_configs(image, context, &request));
+    assert_eq!(reply.responses[0].error_code, 40);
+    crate::protocol::encode_response(0, 1, reply.into()).unwrap();
 }
