@@ -96,7 +96,7 @@ mod tests {
         assert_eq!(split(12), (7, Bytes::from_static(&[9])));
         assert!(split_answer((1, 12), &Bytes::from_static(&[0, 0, 0, 7])).is_err());
         assert!(split_answer((1, 12), &Bytes::from_static(&[0, 0, 0])).is_err());
-        let hostile = Bytes::from_static(&[0, 0, 0, 7, 0xff, 0xff, 0xff, 0xff, 0x0f]);
+        let hostile = Bytes::from_static(&[0, 0, 0, 7, 0xff, 0xff, 0xff, 0xff, 0x07]);
         assert!(split_answer((1, 12), &hostile).is_err());
     }
 }

@@ -269,6 +269,12 @@ impl Raft {
         Ok(())
     }
 
+    /// Returns the voters in the order of their ids.
+    #[must_use]
+    pub const fn voters(&self) -> &VoterSet {
+        &self.voters
+    }
+
     /// Returns the file that holds the election state.
     pub(super) fn state_path(&self) -> FilePath {
         self.folder.join(quorum_state::FILE_NAME)

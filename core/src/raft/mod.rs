@@ -378,12 +378,6 @@ impl Raft {
         self.log.recovery_point()
     }
 
-    /// Returns the voters in the order of their ids.
-    #[must_use]
-    pub const fn voters(&self) -> &VoterSet {
-        &self.voters
-    }
-
     fn route(&mut self, cx: &mut RaftContext<'_>, completion: Completion) -> Result<(), Refusal> {
         if self.root_sync == Some(completion.id) {
             completion.result.map_err(|fault| self.fault(fault))?;

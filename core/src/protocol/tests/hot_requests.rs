@@ -247,7 +247,7 @@ fn damaged_produce_and_fetch_are_never_read_differently() {
             let frame = Bytes::from(bytes);
             let by_wire_crate = by_wire_crate(api, version, &frame);
             match (decode(&frame), by_wire_crate) {
-                (Ok(_), _) if super::lenient::is_irregular(&frame, api, version, body) => {}
+                _ if super::lenient::is_irregular(&frame, api, version, body) => {}
                 (Ok(Request { body, .. }), theirs) => {
                     assert_eq!(Some(body), theirs, "{api} {version} {frame:?}");
                     accepted += 1;

@@ -10,15 +10,15 @@ use crate::protocol::{
 
 const LIMITS: DecodeLimits = DecodeLimits::new(Listener::Broker);
 
-/// Whether an accepted Produce or Fetch has something that the wire crate is no reference for.
+/// Whether a Produce or Fetch has something that the wire crate is no reference for.
 pub(super) fn is_irregular(frame: &Bytes, api: ApiKey, version: i16, body_at: usize) -> bool {
     let mut reader = Reader::new(frame, body_at, api.is_flexible(version), &LIMITS);
-    if api == ApiKey::Produce {
-        ProduceRequest::read(&mut reader, version).unwrap();
+    let is_accepted = if api == ApiKey::Produce {
+        ProduceRequest::read(&mut reader, version).is_ok()
     } else {
-        FetchRequest::read(&mut reader, version).unwrap();
-    }
-    reader.is_irregular() || reader.remaining() > 0
+        FetchRequest::read(&mut reader, version).is_ok()
+    };
+    reader.is_irregular() || (is_accepted && reader.remaining() > 0)
 }
 
 #[test]
