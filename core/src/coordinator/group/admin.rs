@@ -125,11 +125,11 @@ fn classic_description(group: &ClassicGroup) -> DescribedGroup {
             group_instance_id: member.instance_id.as_deref().map(text),
             client_id: text(&member.client_id),
             client_host: text(&member.client_host),
+            member_assignment: member.assignment.clone(),
             ..Default::default()
         };
         if group.is_stable() {
             described.member_metadata = member.protocols.metadata(protocol);
-            described.member_assignment = member.assignment.clone();
         }
         described
     });

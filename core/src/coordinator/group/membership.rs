@@ -7,7 +7,6 @@ use super::{
     classic::{ClassicGroup, Join},
     consumer::{self, ConsumerGroup},
     identity::Identity,
-    records::Key,
     responses::{Rejection, code_of, text},
     step::Step,
     timers::Timer,
@@ -103,6 +102,11 @@ impl Membership {
         caller: &Caller<'_>,
         request: &SyncGroupRequestData,
     ) -> Result<(), ErrorCode> {
+        if caller.version >= 5
+            && (request.protocol_type.is_none() || request.protocol_name.is_none())
+        {
+            return Err(ErrorCode::InconsistentGroupProtocol);
+        }
         step.require_group_id()?;
         match self {
             Self::Absent => Err(ErrorCode::UnknownMemberId),
@@ -221,8 +225,7 @@ impl Membership {
     /// be too large, the consumer group keeps serving them.
     fn try_downgrade(&mut self, step: &mut Step<'_>) {
         if let Self::Consumer(group) = self
-            && let Some(metadata) = group.downgrade(step)
-            && let Ok(record) = step.record(Key::GroupMetadata, &metadata)
+            && let Some((metadata, record)) = group.downgrade(step)
         {
             self.delete(step);
             step.append([record]);

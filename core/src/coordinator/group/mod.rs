@@ -21,6 +21,8 @@ mod records;
 mod responses;
 mod settings;
 mod step;
+#[cfg(test)]
+mod tests;
 mod timers;
 
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
@@ -47,7 +49,7 @@ type Id = Arc<str>;
 const WORK_PER_STEP: usize = 256;
 
 /// The estimated memory of a group or member, apart from its strings and lists.
-const ENTRY_BYTES: usize = 512;
+const ENTRY_BYTES: usize = 2048;
 
 #[derive(Debug, Default)]
 struct Group {

@@ -10,7 +10,7 @@ use super::{
 use crate::{
     coordinator::{
         group::{
-            Id,
+            ENTRY_BYTES, Id,
             classic::{Join, check_sync_protocol},
             identity::Identity,
             records::{ClassicSession, MemberState},
@@ -52,6 +52,9 @@ impl ConsumerGroup {
         };
         self.check_size(step, replaces.unwrap_or(&id))?;
         if join.needs_member_id() {
+            step.check_room(ENTRY_BYTES)?;
+            step.set_timer(Timer::Session(id.clone()), join.member.session_timeout_ms);
+            self.pending.insert(id.clone());
             step.respond(join.token, join_error(&id, ErrorCode::MemberIdRequired));
             return Ok(());
         }
@@ -59,6 +62,12 @@ impl ConsumerGroup {
             step.warn("rejected a classic member: its subscription is malformed".to_owned());
             return Err(ErrorCode::UnknownServerError);
         };
+        // A removed member must learn that it lost its partitions. Otherwise it would commit their
+        // stale offsets in its new epoch.
+        let is_new = identity.member.is_empty() || self.pending.remove(&id);
+        if !is_new && !roster.members.contains_key(&id) && !owned.is_empty() {
+            return Err(ErrorCode::UnknownMemberId);
+        }
         let admission = self.admit(step, id.clone(), replaces.cloned(), metadata)?;
         self.advance(step, admission, Some(&owned))?;
         step.cancel_timer(Timer::Rebalance(id.clone()));

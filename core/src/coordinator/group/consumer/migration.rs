@@ -1,4 +1,4 @@
-//! Translates between classic and consumer groups. Nothing here changes the source group.
+//! Translates between classic and consumer groups.
 
 use std::collections::BTreeMap;
 
@@ -102,14 +102,29 @@ impl ConsumerGroup {
         Ok(group)
     }
 
-    /// Returns the equivalent classic group, if all members are classic and the policy allows it.
-    pub(crate) fn downgrade(&self, step: &Step<'_>) -> Option<GroupMetadata> {
+    /// Returns the equivalent classic group and its record, if all members are classic and the
+    /// policy allows it.
+    pub(crate) fn downgrade(
+        &mut self,
+        step: &mut Step<'_>,
+    ) -> Option<(GroupMetadata, ShardRecord)> {
         if !step.settings.downgrade
             || self.roster.classic_members != self.len()
             || !(1..=step.settings.classic_max_size).contains(&self.len())
         {
             return None;
         }
+        // Trying again after every departure would make a mass expiry quadratic.
+        if self.oversized_at.is_some_and(|size| self.len() > size / 2) {
+            return None;
+        }
+        self.oversized_at = Some(self.len());
+        let metadata = self.to_classic(step)?;
+        let record = step.record(Key::GroupMetadata, &metadata).ok()?;
+        Some((metadata, record))
+    }
+
+    fn to_classic(&self, step: &Step<'_>) -> Option<GroupMetadata> {
         let mut members = BTreeMap::new();
         for (
             id,

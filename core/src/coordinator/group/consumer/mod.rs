@@ -24,7 +24,7 @@ use self::{
     roster::{Member, Roster},
 };
 use super::{
-    Id,
+    ENTRY_BYTES, Id,
     records::{
         CurrentAssignment, GroupEpoch, Key, MemberMetadata, MemberState, Partition, Partitions,
         ResolvedRegex, TargetEpoch,
@@ -65,9 +65,13 @@ pub(super) struct ConsumerGroup {
     target: TargetEpoch,
     roster: Roster,
     regexes: Regexes,
+    /// Ids that were returned with MEMBER_ID_REQUIRED and have not been used yet.
+    pending: BTreeSet<Id>,
     /// The topics version that the metadata hash was last compared with.
     topics_version: Option<u64>,
     assigned_at: Option<Instant>,
+    /// The size at which the group did not fit a classic record.
+    oversized_at: Option<usize>,
 }
 
 impl ConsumerGroup {
@@ -90,6 +94,23 @@ impl ConsumerGroup {
             );
         }
         group.regexes = Regexes::restore(step, records.regexes, &group.roster.regexes);
+        // A compacted log that has lost its tail can lack any record.
+        for id in records.currents.keys() {
+            step.tombstone(Key::CurrentAssignment(id));
+        }
+        for id in records.targets.keys() {
+            step.tombstone(Key::TargetAssignment(id));
+        }
+        let epochs = group
+            .roster
+            .members
+            .values()
+            .map(|member| member.current.epoch);
+        let latest = epochs.fold(group.target.epoch, i32::max);
+        if latest > group.group.epoch {
+            group.group.epoch = latest;
+            group.bump_epoch(step, "group epoch was lost", None);
+        }
         group.start_timers(step);
         group
     }
@@ -114,8 +135,8 @@ impl ConsumerGroup {
         self.roster.members.is_empty()
     }
 
-    pub(super) const fn bytes(&self) -> usize {
-        self.roster.bytes + self.regexes.bytes()
+    pub(super) fn bytes(&self) -> usize {
+        self.roster.bytes + self.regexes.bytes() + self.pending.len() * ENTRY_BYTES
     }
 
     pub(super) const fn empty_since(&self) -> i64 {
@@ -185,6 +206,7 @@ impl ConsumerGroup {
     ) {
         let mut removed = None;
         for id in ids {
+            self.pending.remove(id);
             if let Some(member) = self.evict(step, id) {
                 self.release_regex(step, &member.metadata.regex);
                 removed = Some(&**id);

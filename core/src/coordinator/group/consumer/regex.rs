@@ -26,8 +26,11 @@ use crate::{
     protocol::ErrorCode,
 };
 
-/// The most memory that each stage of compiling a regex may take.
-const MAX_COMPILED_BYTES: usize = 4 << 20;
+/// The largest compiled regex.
+const MAX_DFA_BYTES: usize = 4 << 20;
+
+/// The most working memory of a compilation, which also bounds its time.
+const MAX_SCRATCH_BYTES: usize = 1 << 20;
 
 /// RE2's Unicode classes of letters and digits, restricted to ASCII.
 const ASCII_CLASSES: [(&str, &str); 7] = [
@@ -45,11 +48,11 @@ pub(super) struct Matcher(Box<dense::DFA<Vec<u32>>>);
 
 impl Matcher {
     pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
-        let limit = Some(MAX_COMPILED_BYTES);
+        let limit = Some(MAX_SCRATCH_BYTES);
         let config = dense::Config::new()
             .match_kind(MatchKind::All)
             .start_kind(StartKind::Anchored)
-            .dfa_size_limit(limit)
+            .dfa_size_limit(Some(MAX_DFA_BYTES))
             .determinize_size_limit(limit);
         let built = dense::Builder::new()
             .configure(config)
