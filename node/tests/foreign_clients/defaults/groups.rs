@@ -107,6 +107,23 @@ pub(super) fn migrate(target: &Target) -> String {
     )
 }
 
+/// `seedlog consume` shares a group with each foreign member, first as the group leader and then as a follower.
+pub(super) fn share_with_seedlog(target: &Target) -> String {
+    let mut topic = Topic::create(target, "mixed");
+    let mut members = vec![topic.member("seedlog")];
+    topic.await_balance(&mut members);
+    for application in ["java", "seedlog", "confluent-kafka", "seedlog", "java-848"] {
+        members.push(topic.member(application));
+        topic.await_balance(&mut members);
+        members.remove(0).stop();
+        topic.await_balance(&mut members);
+    }
+    members[0].stop();
+    let later = topic.write_round();
+    expect_exactly(topic.member("seedlog"), &later);
+    "shares a group with Java (both protocols) and librdkafka".to_owned()
+}
+
 /// Lists, describes, resets and deletes a group with `kafka-consumer-groups`.
 pub(super) fn administer(target: &Target) -> String {
     let name = "administered";

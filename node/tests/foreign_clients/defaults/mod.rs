@@ -86,6 +86,10 @@ fn start_single(directory: &Path, kafka: Option<&Path>) -> (Process, SocketAddr)
 fn checks(cluster: &str, wanted: &dyn Fn(&str) -> bool) -> Vec<Check> {
     let mut checks: Vec<Check> = vec![
         (
+            format!("{cluster}/seedlog-consume"),
+            Box::new(groups::share_with_seedlog),
+        ),
+        (
             format!("{cluster}/online_migration"),
             Box::new(groups::migrate),
         ),

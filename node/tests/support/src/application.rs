@@ -61,6 +61,7 @@ impl Applications {
         let command = match name {
             "console" => return self.console(action, arguments),
             "kcat" => self.kcat(action, arguments),
+            "seedlog" => self.seedlog(action, arguments),
             _ => {
                 let mut command = self.program(name);
                 command.args([action, &self.bootstrap]).args(arguments);
@@ -115,6 +116,17 @@ impl Applications {
                 .args(["-u", "-f", "%p %o %s\n", "-G", group, topic]),
             _ => panic!("kcat has no command {action}"),
         };
+        command
+    }
+
+    fn seedlog(&self, action: &str, arguments: &[&str]) -> Command {
+        let ("consume", [topic, group]) = (action, arguments) else {
+            panic!("seedlog runs only as a group member");
+        };
+        let mut command = Command::new(paths::binary());
+        command
+            .args(["consume", "-b", &self.bootstrap, "-t", topic, "-g", group])
+            .args(["--from-beginning", "--print-partition", "--print-offset"]);
         command
     }
 
