@@ -210,7 +210,7 @@ impl Planted {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlantedSet {
     #[cfg(feature = "planted-bugs")]
-    bits: u64,
+    bits: u128,
 }
 
 impl PlantedSet {
