@@ -99,11 +99,29 @@ pub enum Planted {
     B73c,
     /// The producer bumps its epoch and renumbers batches that may already be stored.
     B78,
+    /// The cleaner forgets aborted transactions between segments or passes.
+    B50,
+    /// The cleaner removes a tombstone or marker before its delete horizon.
+    B51,
+    /// A producer's state is dropped with its last records, although it has not expired.
+    B52,
+    /// A partition accepts a transactional batch without verifying that its transaction is open.
+    B58,
+    /// A late EndTxn from the previous epoch ends the next transaction.
+    B59,
+    /// A partition rejects the retry of a marker that it already has.
+    B60,
+    /// The coordinator aborts a transaction on a timeout without bumping the producer epoch.
+    B61,
+    /// The last stable offset passes a transaction whose marker is not below the high watermark.
+    B63,
+    /// A partition forgets the coordinator epoch, and accepts a deposed coordinator's marker.
+    B65,
 }
 
 impl Planted {
     /// All bugs that can be planted.
-    pub const ALL: [Self; 46] = [
+    pub const ALL: [Self; 55] = [
         Self::B01,
         Self::B03,
         Self::B04,
@@ -150,6 +168,15 @@ impl Planted {
         Self::B73,
         Self::B73c,
         Self::B78,
+        Self::B50,
+        Self::B51,
+        Self::B52,
+        Self::B58,
+        Self::B59,
+        Self::B60,
+        Self::B61,
+        Self::B63,
+        Self::B65,
     ];
 
     /// Returns the catalogue id.
@@ -202,6 +229,15 @@ impl Planted {
             Self::B73 => "B73",
             Self::B73c => "B73c",
             Self::B78 => "B78",
+            Self::B50 => "B50",
+            Self::B51 => "B51",
+            Self::B52 => "B52",
+            Self::B58 => "B58",
+            Self::B59 => "B59",
+            Self::B60 => "B60",
+            Self::B61 => "B61",
+            Self::B63 => "B63",
+            Self::B65 => "B65",
         }
     }
 }

@@ -70,6 +70,41 @@ impl Frontend {
             | RequestBody::DeleteGroups(_) => {
                 self.group_requests.push_back((call, context.clone(), body));
             }
+            RequestBody::AddPartitionsToTxn(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::AddPartitionsToTxn(Default::default()),
+            ),
+            RequestBody::AddOffsetsToTxn(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::AddOffsetsToTxn(Default::default()),
+            ),
+            RequestBody::EndTxn(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::EndTxn(Default::default()),
+            ),
+            RequestBody::WriteTxnMarkers(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::WriteTxnMarkers(Default::default()),
+            ),
+            RequestBody::TxnOffsetCommit(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::TxnOffsetCommit(Default::default()),
+            ),
+            RequestBody::DescribeTransactions(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::DescribeTransactions(Default::default()),
+            ),
+            RequestBody::ListTransactions(_) => self.answer(
+                services,
+                call,
+                crate::protocol::ResponseBody::ListTransactions(Default::default()),
+            ),
             RequestBody::DescribeCluster(request) if !is_broker => {
                 describe::controllers(self, services, call, &request);
             }

@@ -155,7 +155,21 @@ fn named_slots(
                 }
             }
         }
-        RequestBody::AllocateProducerIds(_)
+        RequestBody::WriteTxnMarkers(request) => {
+            for topic in request.markers.iter().flat_map(|marker| &marker.topics) {
+                let name = TopicRef::Name(topic.name.as_str());
+                for partition in &topic.partition_indexes {
+                    visit(services, &name, *partition);
+                }
+            }
+        }
+        RequestBody::AddPartitionsToTxn(_)
+        | RequestBody::AddOffsetsToTxn(_)
+        | RequestBody::EndTxn(_)
+        | RequestBody::TxnOffsetCommit(_)
+        | RequestBody::DescribeTransactions(_)
+        | RequestBody::ListTransactions(_)
+        | RequestBody::AllocateProducerIds(_)
         | RequestBody::AlterConfigs(_)
         | RequestBody::AlterPartition(_)
         | RequestBody::ApiVersions(_)

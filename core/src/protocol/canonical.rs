@@ -77,6 +77,7 @@ impl Writer {
             }
             Kind::Int8s => self.scalars(name, 1, reader)?,
             Kind::Int32s => self.scalars(name, 4, reader)?,
+            Kind::Int64s => self.scalars(name, 8, reader)?,
             Kind::Uuids => self.scalars(name, 16, reader)?,
             Kind::Strings => {
                 for _ in 0..self.count(name, reader)? {

@@ -41,6 +41,7 @@ pub(super) enum Kind {
     Bytes,
     Int8s,
     Int32s,
+    Int64s,
     Strings,
     /// One struct.
     Struct(&'static [Field]),
@@ -169,6 +170,7 @@ pub(super) fn check_field(field: &Field, reader: &mut Reader<'_>, version: i16) 
         Kind::Struct(fields) => check_struct(fields, reader, version),
         Kind::Int8s => skip_each(reader, name, 1, nullable),
         Kind::Int32s => skip_each(reader, name, 4, nullable),
+        Kind::Int64s => skip_each(reader, name, 8, nullable),
         Kind::Uuids => skip_each(reader, name, 16, nullable),
         Kind::Strings => {
             let count = count(

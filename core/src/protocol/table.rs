@@ -123,6 +123,31 @@ table! {
         offset_for_leader_epoch_request::OffsetForLeaderEpochRequestData =>
         offset_for_leader_epoch_response::OffsetForLeaderEpochResponseData,
         schema cluster::OFFSET_FOR_LEADER_EPOCH;
+    /// Adds partitions to a transaction, or verifies that they are in it.
+    AddPartitionsToTxn = 24 [0..=5, flexible from 3, Broker]
+        add_partitions_to_txn_request::AddPartitionsToTxnRequestData =>
+        add_partitions_to_txn_response::AddPartitionsToTxnResponseData,
+        schema transactions::ADD_PARTITIONS_TO_TXN;
+    /// Adds a group's offsets partition to a transaction.
+    AddOffsetsToTxn = 25 [0..=4, flexible from 3, Broker]
+        add_offsets_to_txn_request::AddOffsetsToTxnRequestData =>
+        add_offsets_to_txn_response::AddOffsetsToTxnResponseData,
+        schema transactions::ADD_OFFSETS_TO_TXN;
+    /// Commits or aborts a transaction.
+    EndTxn = 26 [0..=5, flexible from 3, Broker]
+        end_txn_request::EndTxnRequestData =>
+        end_txn_response::EndTxnResponseData,
+        schema transactions::END_TXN;
+    /// Appends commit or abort markers.
+    WriteTxnMarkers = 27 [1..=2, flexible from 1, Broker]
+        write_txn_markers_request::WriteTxnMarkersRequestData =>
+        write_txn_markers_response::WriteTxnMarkersResponseData,
+        schema transactions::WRITE_TXN_MARKERS;
+    /// Commits a group's offsets within a transaction.
+    TxnOffsetCommit = 28 [0..=5, flexible from 3, Broker]
+        txn_offset_commit_request::TxnOffsetCommitRequestData =>
+        txn_offset_commit_response::TxnOffsetCommitResponseData,
+        schema transactions::TXN_OFFSET_COMMIT;
     /// Reads configurations.
     DescribeConfigs = 32 [1..=4, flexible from 4, Both]
         describe_configs_request::DescribeConfigsRequestData => describe_configs_response::DescribeConfigsResponseData,
@@ -209,6 +234,16 @@ table! {
     BrokerHeartbeat = 63 [0..=2, flexible from 0, Controller]
         broker_heartbeat_request::BrokerHeartbeatRequestData => broker_heartbeat_response::BrokerHeartbeatResponseData,
         schema cluster::BROKER_HEARTBEAT;
+    /// Describes transactional ids.
+    DescribeTransactions = 65 [0..=0, flexible from 0, Broker]
+        describe_transactions_request::DescribeTransactionsRequestData =>
+        describe_transactions_response::DescribeTransactionsResponseData,
+        schema transactions::DESCRIBE_TRANSACTIONS;
+    /// Lists the transactional ids of one coordinator.
+    ListTransactions = 66 [0..=2, flexible from 0, Broker]
+        list_transactions_request::ListTransactionsRequestData =>
+        list_transactions_response::ListTransactionsResponseData,
+        schema transactions::LIST_TRANSACTIONS;
     /// Allocates a block of producer ids to a broker.
     AllocateProducerIds = 67 [0..=0, flexible from 0, Controller]
         allocate_producer_ids_request::AllocateProducerIdsRequestData =>

@@ -7,3 +7,4 @@ pub(super) mod cluster;
 pub(super) mod groups;
 pub(super) mod producers;
 pub(super) mod quorum;
+pub(super) mod transactions;

@@ -87,6 +87,9 @@ impl Generator<'_> {
             }),
             Kind::Int8s => self.array(nullable, |this| this.buffer.put_i8(this.dice.i8())),
             Kind::Int32s => self.array(nullable, |this| this.buffer.put_i32(this.dice.i32())),
+            Kind::Int64s => {
+                self.array(nullable, |this| this.buffer.put_i64(this.dice.i32().into()))
+            }
             Kind::Strings => self.array(nullable, |this| this.string(false)),
             Kind::Structs { fields, .. } => self.array(nullable, |this| this.fields(fields)),
         }
