@@ -106,8 +106,8 @@ impl Broker {
 
     pub(super) fn settle_duties(&mut self) -> bool {
         let (replicas, mut env) = self.replicas();
-        let busy = replicas.truncate_logs(&mut env) || replicas.partitions().has_duties();
-        while let Some(event) = self.replicas.poll_duty() {
+        let mut busy = replicas.truncate_logs(&mut env);
+        while let Some(event) = self.replicas.poll_duty(&mut busy) {
             self.route_replica_event(event);
         }
         busy

@@ -222,10 +222,11 @@ impl ReplicaManager {
         self.logs.truncate_logs(env, &mut self.partitions)
     }
 
-    /// Performs the partitions' duties up to the next one that concerns the broker.
-    pub(crate) fn poll_duty(&mut self) -> Option<ReplicaEvent> {
+    /// Performs the partitions' duties up to the next one that concerns the broker. Sets `busy` if there were any.
+    pub(crate) fn poll_duty(&mut self, busy: &mut bool) -> Option<ReplicaEvent> {
         loop {
             let (slot, duty) = self.partitions.poll_duty()?;
+            *busy = true;
             let Some(partition) = self.partitions.get(slot) else {
                 continue;
             };

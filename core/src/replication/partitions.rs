@@ -266,10 +266,6 @@ impl Partitions {
         self.duties.pop_front()
     }
 
-    pub(crate) fn has_duties(&self) -> bool {
-        !self.duties.is_empty()
-    }
-
     /// Runs a step of one partition and takes in what it did.
     pub fn with<R>(
         &mut self,

@@ -34,7 +34,9 @@ fn clients_cannot_write_to_the_offsets_topic_or_resize_it() {
         .with_name(text(OFFSETS))
         .with_count(51)
         .with_assignments(None);
-    let request = CreatePartitionsRequestData::default().with_topics(vec![topic]);
+    let request = CreatePartitionsRequestData::default()
+        .with_topics(vec![topic])
+        .with_timeout_ms(1000);
     assert_eq!(host.ask(3, &request).results[0].error_code, 37);
 }
 
