@@ -1,6 +1,6 @@
 //! The fetch loop: what is asked of whom, and what answers mean.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
@@ -40,6 +40,11 @@ pub(super) struct AskedFetch {
 impl Consumer {
     /// Asks leaders that are not busy with a fetch for partitions of which nothing waits.
     pub(super) fn fetch(&mut self, now: Instant) {
+        // A fetch without the buffered partitions may be a long poll on idle ones, and would hold up the busy ones every time.
+        let buffered = self.fetched.iter();
+        let draining: BTreeSet<NodeId> = buffered
+            .filter_map(|fetched| self.network.cluster.leader(&fetched.partition))
+            .collect();
         let mut by_leader: BTreeMap<NodeId, Vec<(u64, AskedFetch)>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
             let Position::At(offset) = assigned.position else {
@@ -52,7 +57,7 @@ impl Consumer {
                 self.network.refresh.request();
                 continue;
             };
-            if self.fetching.contains(&leader) {
+            if self.fetching.contains(&leader) || draining.contains(&leader) {
                 continue;
             }
             let asked = AskedFetch {

@@ -409,3 +409,23 @@ fn seek_discards_what_was_asked_before() {
     assert_eq!(offsets(&world).last(), Some(&24));
     assert!(offsets(&world).ends_with(&[22, 23, 24]));
 }
+
+#[test]
+fn idle_partition_does_not_slow_one_that_was_positioned_later() {
+    let config = ConsumerConfig {
+        max_partition_fetch_bytes: 1,
+        ..ConsumerConfig::default()
+    };
+    let mut world = world_with(filled(2), config);
+    world.machine.assign(topic_partition("t", 0), StartAt::End);
+    world.run_for(100);
+    world
+        .machine
+        .assign(topic_partition("t", 1), StartAt::Offset(0));
+    world.run_for(800);
+    assert_eq!(
+        offsets(&world).len(),
+        25,
+        "five fetches after one long poll"
+    );
+}
