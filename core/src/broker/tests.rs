@@ -724,3 +724,26 @@ fn synced_mark_costs_a_group_commit_one_write_and_no_sync() {
     host.wait(400);
     assert_eq!(host.disk.syncs, syncs + 1, "and none without news");
 }
+
+#[test]
+fn fetch_waits_for_min_bytes_only_in_the_newest_segment() {
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    host.create_with("t", &[("internal.segment.bytes", "1024")]);
+    let value = "x".repeat(600);
+    let fetch = |offset| {
+        let partition = FetchPartition::default()
+            .with_fetch_offset(offset)
+            .with_partition_max_bytes(1 << 20);
+        let topic = FetchTopic::default()
+            .with_topic("t".to_owned().into())
+            .with_partitions(vec![partition]);
+        FetchRequestData::default()
+            .with_min_bytes(10_000)
+            .with_max_wait_ms(500)
+            .with_topics(vec![topic])
+    };
+    host.produce("t", 1, &[&value]);
+    host.produce("t", 1, &[&value]);
+    assert!(host.ask_on(CLIENT, 11, &fetch(0)).is_some());
+    assert!(host.ask_on(CLIENT, 11, &fetch(1)).is_none());
+}

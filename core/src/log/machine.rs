@@ -354,6 +354,11 @@ impl Log {
         self.pending.insert(id.seq, pending);
     }
 
+    /// Returns whether `offset` lies in an earlier segment than `limit`. A read ends with its segment, so it cannot grow any more.
+    pub(crate) fn is_in_earlier_segment(&self, offset: Offset, limit: Offset) -> bool {
+        self.segment_index(offset) < self.segment_index(limit)
+    }
+
     /// Finds the segment that holds or would hold `offset`.
     pub(super) fn segment_index(&self, offset: Offset) -> Option<usize> {
         self.segments

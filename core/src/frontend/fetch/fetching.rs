@@ -332,6 +332,11 @@ impl Fetching {
             Ok(FetchSlice { parts, size, .. }) => {
                 if let Some(partition) = partition {
                     place.set_positions(partition);
+                    // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
+                    self.is_telling |= size > 0
+                        && partition
+                            .log()
+                            .is_in_earlier_segment(place.wanted.fetch_offset, place.limit);
                 }
                 place.bytes = size;
                 self.memory += parts.iter().map(Part::memory).sum::<usize>();
@@ -409,7 +414,8 @@ impl Fetching {
             settled: partition.high_watermark(),
             ..self.read_request(at, ReadId(0))
         };
-        if partition.log().needs_disk(&request) {
+        let log = partition.log();
+        if log.needs_disk(&request) || log.is_in_earlier_segment(claim.fetch_offset, limit) {
             return true;
         }
         let ahead = match partitions.read(&mut context, slot, request) {
