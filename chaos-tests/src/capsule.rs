@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
-    plan::{Plan, PlanError},
+    plan::{Fault, Plan, PlanError},
     report::Report,
     run::Watch,
     scenario::Scenario,
@@ -45,11 +45,17 @@ impl Capsule {
         }
     }
 
-    /// Returns the scenario.
+    /// Returns the scenario. It has the seed's idempotent producers and groups only if the plan has a member fault, so that a
+    /// capsule written before they existed keeps its clients and partitions.
     #[must_use]
     pub fn scenario(&self) -> Scenario {
         let planted = self.bug.map_or(PlantedSet::NONE, PlantedSet::only);
-        let scenario = self.family.scenario(self.seed, planted);
+        let mut faults = self.plan.faults.iter();
+        let scenario = if faults.any(|fault| matches!(fault.what, Fault::Member { .. })) {
+            self.family.scenario(self.seed, planted)
+        } else {
+            self.family.plain_scenario(self.seed, planted)
+        };
         let scenario = scenario.plan(self.plan.clone());
         match self.lasting_ms {
             Some(millis) => scenario.lasting_ms(millis),
@@ -176,6 +182,24 @@ impl std::error::Error for CapsuleError {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn capsule_has_applications_only_if_it_was_written_with_them() {
+        for family in [Family::Single, Family::Cluster] {
+            for seed in 0..10 {
+                for draw in [Family::scenario, Family::plain_scenario] {
+                    let scenario = draw(family, seed, PlantedSet::NONE);
+                    let text = format!(
+                        "# seed: {seed}\n# swarm: {}\n{}",
+                        family.name(),
+                        scenario.planned().to_text()
+                    );
+                    let replayed = Capsule::from_text(&text).unwrap().scenario();
+                    assert_eq!(format!("{replayed:?}"), format!("{scenario:?}"));
+                }
+            }
+        }
+    }
 
     #[test]
     fn capsule_survives_its_text() {

@@ -140,6 +140,22 @@ pub const DRILLS: &[Drill] = &[
         Planted::B80,
         &["poll-skip", "nonmonotonic-poll", "consume-skip"],
     ),
+    single(Planted::B53, &["ProducerState", "duplicate"]),
+    cluster(Planted::B53, &["ProducerState", "duplicate"]),
+    single(Planted::B55, &["ProducerState", "nonmonotonic-send"]),
+    single(
+        Planted::B56,
+        &["AckOffset", "inconsistent-offsets", "lost-write"],
+    ),
+    single(Planted::B57, &["PidUnique"]),
+    single(Planted::B66, &["OffsetDurable"]),
+    single(Planted::B67, &["GroupExclusive", "CommitFenced"]),
+    single(Planted::B69, &["GroupStable", "ProduceAnswered"]),
+    single(Planted::B70, &["OffsetDurable"]),
+    single(Planted::B72, &["OffsetDurable"]),
+    cluster(Planted::B73, &["OffsetDurable"]),
+    single(Planted::B73c, &["CommitFenced"]),
+    single(Planted::B78, &["duplicate"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {
@@ -163,7 +179,33 @@ const fn cluster(bug: Planted, checkers: &'static [&'static str]) -> Drill {
 pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
     let planted = bug.map_or(PlantedSet::NONE, PlantedSet::only);
     let scenario = family.scenario(seed, planted);
-    scenario.run_watched(seed, &today(), &seeds::watch())
+    let report = scenario.run_watched(seed, &today(), &seeds::watch());
+    match bug {
+        Some(_) => report.replayed_by(repro_command(&format!("{seed:#x}"), family, bug)),
+        None => report,
+    }
+}
+
+/// Returns the shell command that replays a seed or a capsule file.
+#[must_use]
+pub fn repro_command(what: &str, family: Family, bug: Option<Planted>) -> String {
+    let is_plain = what
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
+    let what = if is_plain {
+        what.to_owned()
+    } else {
+        format!("'{}'", what.replace('\'', r"'\''"))
+    };
+    let cluster = if family == Family::Cluster {
+        " --cluster"
+    } else {
+        ""
+    };
+    let planted = bug
+        .map(|bug| format!(" --planted {}", bug.id()))
+        .unwrap_or_default();
+    format!("cargo run -p seedlog-chaos-tests -- repro {what}{cluster}{planted}")
 }
 
 impl Drill {

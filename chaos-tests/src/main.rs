@@ -24,7 +24,10 @@ use seedlog_core::planted::Planted;
 use seedlog_sim::{report::Report, run::Watch};
 
 #[derive(Debug, Parser)]
-#[command(name = "chaos", about = "Hunts for failures in simulated clusters")]
+#[command(
+    name = "chaos",
+    about = "Find, replay and shrink failures in deterministically simulated clusters"
+)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -32,104 +35,108 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run seeds of the swarm until time or seeds run out; stop at the first failure.
+    /// Run random scenarios until one fails or --minutes or --seeds is reached.
     Hunt(Hunt),
-    /// Run seeds until so many did enough to count, and fail if one fails, more than one in a hundred is idle, or a kind of
-    /// fault never took effect.
+    /// Run a fixed number of seeds and report fault and workload coverage.
+    ///
+    /// Exits with status 1 if a checker fails, more than 1% of the runs are idle, or a kind of fault or client activity never
+    /// occurred. A run is idle below 60 simulated seconds, 500 acknowledged writes or 10 effective faults.
     Sweep(SweepArguments),
-    /// Replay a seed or a capsule and print its report.
+    /// Replay a seed or a capsule (a saved seed and fault plan) and print its report.
     Repro {
-        /// A seed, decimal or 0x…, or the path of a capsule.
+        /// A seed (decimal or 0x hexadecimal) or the path of a capsule file.
+        #[arg(value_name = "SEED_OR_FILE")]
         what: String,
-        /// Plant a bug of the catalogue (B33…).
+        /// Enable a planted bug by its id, such as B33.
         #[arg(long)]
         planted: Option<String>,
-        /// A seed of the swarm of three or five brokers.
+        /// Simulate three or five brokers instead of one; a capsule records this itself.
         #[arg(long)]
         cluster: bool,
     },
-    /// Make a failing capsule smaller; writes FILE.min beside it.
+    /// Minimise the fault plan of a failing capsule and write it to FILE.min.
     Shrink {
-        /// The capsule.
+        /// Path of the capsule file.
         file: PathBuf,
     },
-    /// Print the timeline of a seed or a capsule: every line, then the faults.
+    /// Print the event trace and the faults of a seed or a capsule.
     Explain {
-        /// A seed, decimal or 0x…, or the path of a capsule.
+        /// A seed (decimal or 0x hexadecimal) or the path of a capsule file.
+        #[arg(value_name = "SEED_OR_FILE")]
         what: String,
-        /// How many of the last lines to print.
+        /// Number of trace lines to print, counted from the end.
         #[arg(long, default_value_t = 1_000)]
         lines: usize,
-        /// A seed of the swarm of three or five brokers.
+        /// Simulate three or five brokers instead of one; a capsule records this itself.
         #[arg(long)]
         cluster: bool,
     },
-    /// Plant each bug in turn and let the swarm, not told which, look for it.
+    /// Enable each planted bug in turn and verify that the checkers detect it.
     Drill(DrillArguments),
 }
 
 #[derive(Debug, clap::Args)]
 struct Hunt {
-    /// For how long.
+    /// Stop after this many minutes.
     #[arg(long)]
     minutes: Option<u64>,
-    /// How many seeds.
+    /// Stop after this many seeds.
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first seed.
+    /// First seed (decimal or 0x hexadecimal).
     #[arg(long, default_value = "0")]
     from: String,
-    /// Threads.
+    /// Number of threads; defaults to the number of cores.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Go on after a failure.
+    /// Continue after a failure.
     #[arg(long)]
     keep_going: bool,
-    /// Plant a bug of the catalogue (B33…).
+    /// Enable a planted bug by its id, such as B33.
     #[arg(long)]
     planted: Option<String>,
-    /// Where capsules of failures go.
+    /// Directory for the capsules of failed runs.
     #[arg(long, default_value = "target/chaos")]
     out: PathBuf,
-    /// The swarm of three or five brokers.
+    /// Simulate three or five brokers instead of one.
     #[arg(long)]
     cluster: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct SweepArguments {
-    /// The swarm of three or five brokers.
+    /// Simulate three or five brokers instead of one.
     #[arg(long)]
     cluster: bool,
-    /// How many seeds.
+    /// Number of runs, not counting idle ones.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
-    /// The first seed.
+    /// First seed (decimal or 0x hexadecimal).
     #[arg(long, default_value = "0")]
     from: String,
-    /// Threads.
+    /// Number of threads; defaults to the number of cores.
     #[arg(long)]
     jobs: Option<usize>,
-    /// Where capsules of failures go.
+    /// Directory for the capsules of failed runs.
     #[arg(long, default_value = "target/chaos")]
     out: PathBuf,
 }
 
 #[derive(Debug, clap::Args)]
 struct DrillArguments {
-    /// The bugs that need the swarm of three or five brokers.
+    /// Test the bugs that need three or five brokers.
     #[arg(long)]
     cluster: bool,
-    /// Only this bug of the catalogue (B33…); may be given several times.
+    /// Test only this bug, such as B33; can be repeated.
     #[arg(long)]
     bug: Vec<String>,
-    /// How many seeds.
+    /// Maximum number of seeds per bug.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
-    /// Stop after so many seeds that find the bug.
-    #[arg(long, default_value_t = usize::MAX)]
+    /// Move on once this many seeds have detected the bug; by default all seeds run.
+    #[arg(long, default_value_t = usize::MAX, hide_default_value = true)]
     enough: usize,
-    /// Threads.
+    /// Number of threads; defaults to the number of cores.
     #[arg(long)]
     jobs: Option<usize>,
 }
@@ -181,11 +188,12 @@ fn planted(id: Option<&str>) -> Result<Option<Planted>, String> {
 }
 
 fn run_hunt(hunt: &Hunt) -> Outcome {
-    let first = seeds::parse(&hunt.from).ok_or("--from is no seed")?;
+    let first =
+        seeds::parse(&hunt.from).ok_or("--from must be a decimal or 0x hexadecimal number")?;
     let count = match (hunt.seeds, hunt.minutes) {
         (Some(seeds), _) => seeds,
         (None, Some(_)) => u64::MAX - first,
-        (None, None) => return Err("say how long: --minutes or --seeds".into()),
+        (None, None) => return Err("--minutes or --seeds is required".into()),
     };
     let end = hunt
         .minutes
@@ -206,7 +214,8 @@ fn run_hunt(hunt: &Hunt) -> Outcome {
 }
 
 fn run_sweep(arguments: &SweepArguments) -> Outcome {
-    let first = seeds::parse(&arguments.from).ok_or("--from is no seed")?;
+    let first =
+        seeds::parse(&arguments.from).ok_or("--from must be a decimal or 0x hexadecimal number")?;
     let family = family(arguments.cluster);
     let job = Job {
         family,
@@ -224,7 +233,8 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         wanted.get() > 0
     })?;
     println!("{sweep}");
-    let missing = sweep.missing(&family.kinds());
+    let mut missing = sweep.missing(&family.kinds());
+    missing.extend(sweep.missing_activities());
     for kind in &missing {
         println!("never took effect: {kind}");
     }
@@ -301,11 +311,20 @@ fn find(family: Family, what: &str) -> Result<Capsule, Box<dyn Error>> {
     }
 }
 
+/// The swarm test replays only a bare seed; anything else gets a `repro` command as its replay line.
+fn run_capsule(capsule: &Capsule, what: &str, watch: &Watch) -> Report {
+    let report = capsule.run(watch);
+    if capsule.bug.is_none() && seeds::parse(what).is_some() {
+        return report;
+    }
+    report.replayed_by(drill::repro_command(what, capsule.family, capsule.bug))
+}
+
 fn repro(family: Family, what: &str, bug: Option<&str>) -> Outcome {
     let bug = planted(bug)?;
     let mut capsule = find(family, what)?;
     capsule.bug = bug.or(capsule.bug);
-    let report = capsule.run(&seeds::watch());
+    let report = run_capsule(&capsule, what, &seeds::watch());
     println!("{report}");
     Ok(report.is_ok())
 }
@@ -319,7 +338,8 @@ fn run_shrink(file: &Path) -> Outcome {
     let mut path = file.as_os_str().to_owned();
     path.push(".min");
     fs::write(&path, shrunk.capsule.to_string())?;
-    println!("{}", shrunk.report);
+    let command = drill::repro_command(&path.to_string_lossy(), capsule.family, capsule.bug);
+    println!("{}", shrunk.report.replayed_by(command));
     println!(
         "{} faults of {} left after {} runs: {}",
         shrunk.capsule.plan.faults.len(),
@@ -337,7 +357,7 @@ fn explain(family: Family, what: &str, lines: usize) -> Outcome {
         always_shown: true,
         ..Watch::default()
     };
-    println!("{}", find(family, what)?.run(&watch));
+    println!("{}", run_capsule(&find(family, what)?, what, &watch));
     Ok(true)
 }
 

@@ -83,6 +83,15 @@ pub fn events(reports: &[Report], name: &str) -> u64 {
     reports.iter().map(of).sum()
 }
 
+/// Sums one of the [`ACTIVITIES`](seedlog_sim::report::ACTIVITIES) over reports.
+#[must_use]
+pub fn activity(reports: &[Report], name: &str) -> u64 {
+    reports
+        .iter()
+        .filter_map(|report| report.activity.get(name))
+        .sum()
+}
+
 /// Counts over reports how often a produce was refused with an error code.
 #[must_use]
 pub fn refused(reports: &[Report], code: i16) -> u64 {

@@ -3,6 +3,7 @@
 use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{
     disk::Damage,
+    group::MemberFault,
     nemesis::{self, CLUSTER_KINDS, KINDS},
     plan::{Fault, Glob, Trigger},
     random::{Stream, Streams},
@@ -43,15 +44,25 @@ impl Family {
             Self::Single => &[][..],
             Self::Cluster => CLUSTER_KINDS,
         };
-        KINDS.iter().chain(own).copied().collect()
+        KINDS
+            .iter()
+            .chain(own)
+            .chain(MemberFault::KINDS)
+            .copied()
+            .collect()
     }
 
     /// Draws the scenario of a seed.
     #[must_use]
     pub fn scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
+        nemesis::with_applications(self.plain_scenario(seed, planted), seed)
+    }
+
+    /// Draws the scenario of a seed without idempotent producers and groups.
+    pub(crate) fn plain_scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
         match self {
-            Self::Single => scenario(seed, planted),
-            Self::Cluster => cluster(seed, planted),
+            Self::Single => plain_single(seed, planted),
+            Self::Cluster => plain_cluster(seed, planted),
         }
     }
 }
@@ -64,6 +75,10 @@ pub const CLUSTER_TEST: (&str, &str) = ("cluster_swarm", "cluster_swarm_holds_ev
 /// Draws the scenario of a seed with three or five brokers.
 #[must_use]
 pub fn cluster(seed: u64, planted: PlantedSet) -> Scenario {
+    Family::Cluster.scenario(seed, planted)
+}
+
+fn plain_cluster(seed: u64, planted: PlantedSet) -> Scenario {
     let (file, name) = CLUSTER_TEST;
     let mut stream = Streams::new(seed).stream("chaos");
     let scenario = nemesis::cluster_swarm(file, name, seed).planted(planted);
@@ -88,6 +103,10 @@ fn with_snapshots(scenario: Scenario, seed: u64) -> Scenario {
 /// beyond what one copy survives, but never silently.
 #[must_use]
 pub fn scenario(seed: u64, planted: PlantedSet) -> Scenario {
+    Family::Single.scenario(seed, planted)
+}
+
+fn plain_single(seed: u64, planted: PlantedSet) -> Scenario {
     let (file, name) = TEST;
     let mut stream = Streams::new(seed).stream("chaos");
     let scenario = nemesis::swarm(file, name, seed).planted(planted);

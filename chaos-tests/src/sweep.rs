@@ -13,7 +13,7 @@ use std::{
 
 use seedlog_sim::{
     cluster::{CONSEQUENCES, FaultTally},
-    report::Report,
+    report::{ACTIVITIES, Report},
 };
 
 /// A run is idle below so much simulated time, so many acknowledged writes or so many effective faults: it proves little.
@@ -97,6 +97,9 @@ pub struct Sweep {
     unwritten_epochs: u64,
     kinds: BTreeMap<&'static str, FaultTally>,
     events: BTreeMap<&'static str, u64>,
+    activity: BTreeMap<&'static str, u64>,
+    /// Runs that count and had idempotent producers or groups.
+    with_applications: usize,
     allowed: BTreeMap<&'static str, u64>,
     steps: u64,
     simulated: Duration,
@@ -130,6 +133,10 @@ impl Sweep {
         for (name, count) in &report.tally.events {
             *self.events.entry(name).or_default() += count;
         }
+        self.with_applications += usize::from(!report.activity.is_empty());
+        for (name, count) in &report.activity {
+            *self.activity.entry(name).or_default() += count;
+        }
         for (what, count) in &report.findings.allowed {
             *self.allowed.entry(what).or_default() += count;
         }
@@ -152,6 +159,14 @@ impl Sweep {
     pub fn missing<'a>(&self, kinds: &[&'a str]) -> Vec<&'a str> {
         let never = |kind: &&&str| self.effective(kind) == 0;
         kinds.iter().filter(never).copied().collect()
+    }
+
+    /// Returns the [`ACTIVITIES`] of idempotent producers and groups that no counted run had.
+    #[must_use]
+    pub fn missing_activities(&self) -> Vec<&'static str> {
+        let all = ACTIVITIES.iter().copied();
+        all.filter(|name| !self.activity.contains_key(name))
+            .collect()
     }
 
     /// Returns in how many of the runs that count a leader changed while writes were under way.
@@ -214,6 +229,10 @@ impl fmt::Display for Sweep {
         }
         write!(f, "brokers said:")?;
         for (name, count) in &self.events {
+            write!(f, " {name} {count}")?;
+        }
+        write!(f, "\napplications, in {} runs:", self.with_applications)?;
+        for (name, count) in &self.activity {
             write!(f, " {name} {count}")?;
         }
         for (what, count) in &self.allowed {

@@ -128,3 +128,74 @@ fn b27_commit_by_counting_old_copies_is_found() {
 fn b77_log_taken_for_that_of_a_topic_by_its_name_is_found() {
     drill_several(Planted::B77);
 }
+
+#[test]
+fn b53_producer_state_that_is_not_rebuilt_is_found() {
+    drill(Planted::B53);
+}
+
+#[test]
+fn b55_accepted_sequence_gap_is_found() {
+    drill(Planted::B55);
+}
+
+#[test]
+fn b56_wrong_offset_for_a_duplicate_is_found() {
+    drill(Planted::B56);
+}
+
+#[test]
+fn b57_reissued_producer_id_is_found() {
+    drill(Planted::B57);
+}
+
+#[test]
+fn b66_coordinator_that_serves_while_loading_is_found() {
+    drill(Planted::B66);
+}
+
+#[test]
+fn b67_assignment_before_revocation_is_found() {
+    drill(Planted::B67);
+}
+
+#[test]
+fn b69_rebalance_that_waits_for_a_dead_member_is_found() {
+    drill(Planted::B69);
+}
+
+#[test]
+fn b70_replay_that_drops_offsets_is_found() {
+    drill(Planted::B70);
+}
+
+#[test]
+fn b72_expiry_in_a_live_group_is_found() {
+    drill(Planted::B72);
+}
+
+#[test]
+fn b73_commit_acknowledged_at_append_is_found() {
+    drill_several(Planted::B73);
+}
+
+#[test]
+fn b73c_commit_by_a_stale_member_is_found() {
+    drill(Planted::B73c);
+}
+
+#[test]
+fn b78_renumbered_batch_is_found() {
+    drill(Planted::B78);
+}
+
+#[test]
+fn replay_line_names_the_planted_bug() {
+    let replay = drill::run(Family::Cluster, 0, Some(Planted::B33)).replay();
+    assert!(
+        replay.ends_with("-- repro 0x0 --cluster --planted B33"),
+        "{replay}"
+    );
+    let quoted = drill::repro_command("it's a.plan", Family::Single, None);
+    assert!(quoted.ends_with(r"repro 'it'\''s a.plan'"), "{quoted}");
+}

@@ -19,6 +19,7 @@ fn swarm_holds_every_promise() {
         return;
     }
     assert!(sweep.idle.is_empty(), "{sweep}");
+    assert!(sweep.missing_activities().is_empty(), "{sweep}");
     for kind in [
         "crash",
         "power-loss",

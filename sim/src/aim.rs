@@ -52,6 +52,7 @@ impl Fault {
             | Self::Aimed { .. }
             | Self::Ordered { .. }
             | Self::Recreate { .. }
+            | Self::Member { .. }
             | Self::Lull { .. } => {}
         }
         self

@@ -90,6 +90,28 @@ pub struct SeenRecord {
 /// Writes an uncompressed batch of unique values.
 #[must_use]
 pub fn encode(values: &[ValueId], padding: usize, timestamp: i64) -> Bytes {
+    let none = Sequence {
+        id: -1,
+        epoch: -1,
+        base: -1,
+    };
+    encode_sequenced(values, padding, timestamp, none)
+}
+
+/// The producer id, producer epoch and base sequence of a batch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sequence {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+    pub(crate) base: i32,
+}
+
+pub(crate) fn encode_sequenced(
+    values: &[ValueId],
+    padding: usize,
+    timestamp: i64,
+    sequence: Sequence,
+) -> Bytes {
     let mut records = Vec::with_capacity(values.len() * (padding + 32));
     for (delta, value) in (0_i64..).zip(values) {
         let body = value_bytes(*value, padding);
@@ -118,9 +140,9 @@ pub fn encode(values: &[ValueId], padding: usize, timestamp: i64) -> Bytes {
     batch.extend_from_slice(&(count - 1).to_be_bytes());
     batch.extend_from_slice(&timestamp.to_be_bytes());
     batch.extend_from_slice(&timestamp.to_be_bytes());
-    batch.extend_from_slice(&(-1_i64).to_be_bytes()); // producer id
-    batch.extend_from_slice(&(-1_i16).to_be_bytes()); // producer epoch
-    batch.extend_from_slice(&(-1_i32).to_be_bytes()); // base sequence
+    batch.extend_from_slice(&sequence.id.to_be_bytes());
+    batch.extend_from_slice(&sequence.epoch.to_be_bytes());
+    batch.extend_from_slice(&sequence.base.to_be_bytes());
     batch.extend_from_slice(&count.to_be_bytes());
     batch.extend_from_slice(&records);
     let crc = crc32c::crc32c(&batch[21..]);

@@ -72,6 +72,7 @@ impl Budget {
             | Fault::Jam { .. }
             | Fault::Ordered { .. }
             | Fault::Recreate { .. }
+            | Fault::Member { .. }
             | Fault::Lull { .. } => true,
         }
     }
@@ -81,6 +82,7 @@ impl Budget {
 const REBUILT: &[&str] = &[
     "t-0/00000000000000000000.index",
     "t-0/00000000000000000000.timeindex",
+    "t-0/00000000000000000000.snapshot",
 ];
 /// Files that carry what nothing else does.
 const NEEDED: &[&str] = &[

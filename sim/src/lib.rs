@@ -25,6 +25,7 @@
 //! ```
 
 mod aim;
+mod application;
 pub mod batch;
 pub mod broker;
 pub mod budget;
@@ -38,6 +39,7 @@ pub mod driver;
 pub mod engine;
 pub mod ghost;
 mod glob;
+pub mod group;
 mod guard;
 pub mod history;
 mod kind;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use seedlog_core::ids::{TopicName, TopicPartition, Uuid};
 
-use crate::{disk::Disk, history::Place, marks};
+use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks};
 
 /// What stands between a topic's name and the number of its later incarnations; no topic's name has it.
 const MARK: char = '~';
@@ -62,6 +62,12 @@ impl Places {
         let gone = self.gone.clone();
         let all = 0..self.partitions.len();
         all.filter(move |at| !gone.contains(at)).map(Place)
+    }
+
+    /// Returns those of [`Self::all`] that clients write and read: all but the offsets topic's.
+    pub(crate) fn of_clients(&self) -> impl Iterator<Item = Place> {
+        self.all()
+            .filter(|place| self.partition(*place).topic.as_str() != OFFSETS_TOPIC)
     }
 
     /// Returns how many there are, those of deleted topics included.

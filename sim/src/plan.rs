@@ -11,6 +11,7 @@ pub use crate::{
 };
 use crate::{
     disk::{Damage, Survival},
+    group::MemberFault,
     network::{Cut, Jam},
 };
 
@@ -164,6 +165,13 @@ pub enum Fault {
     Lull {
         /// For how long, milliseconds.
         for_ms: u64,
+    },
+    /// A member of a consumer group fails.
+    Member {
+        /// The member, counted over all groups in the order added, modulo their number.
+        member: usize,
+        /// How it fails.
+        fault: MemberFault,
     },
 }
 
@@ -341,6 +349,7 @@ impl Fault {
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
+            Self::Member { fault, .. } => fault.kind(),
         }
     }
 
@@ -354,6 +363,7 @@ impl Fault {
             | Self::Aimed { .. }
             | Self::Ordered { .. }
             | Self::Recreate { .. }
+            | Self::Member { .. }
             | Self::Lull { .. } => None,
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }

@@ -1,13 +1,36 @@
 //! The report of a run: what failed, what was promised and seen, what went on, and the line that replays it.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::{checker::Findings, cluster::Tally, plan::Plan};
+
+/// What idempotent producers and group members count in [`Report::activity`]. A sweep must see each.
+pub const ACTIVITIES: &[&str] = &[
+    "producer-id",
+    "idempotent-write",
+    "idempotent-retry",
+    "sequence-gap",
+    "eager-assignment",
+    "cooperative-assignment",
+    "consumer-assignment",
+    "static-assignment",
+    "manual-assignment",
+    "member-fenced",
+    "commit",
+    "commit-fenced",
+    "offset-fetch",
+    "shipped-write",
+    "shipped-retry",
+    "shipped-assignment",
+    "shipped-commit",
+];
 
 /// What a run gave.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub(crate) test: (String, String),
+    /// Replaces the test in the replay line.
+    pub(crate) command: Option<String>,
     /// The seed.
     pub seed: u64,
     /// The fault plan; with it the run can be replayed, or edited, without the seed that drew it.
@@ -16,6 +39,8 @@ pub struct Report {
     pub findings: Findings,
     /// What happened, in numbers.
     pub tally: Tally,
+    /// How often each of [`ACTIVITIES`] happened.
+    pub activity: BTreeMap<&'static str, u64>,
     /// How much time passed in the simulation.
     pub simulated: Duration,
     /// How many events happened.
@@ -54,9 +79,19 @@ impl Report {
             .map(|finding| finding.checker)
     }
 
+    /// Sets the command that replays a run which its test does not reproduce, such as one with a planted bug or an edited plan.
+    #[must_use]
+    pub fn replayed_by(mut self, command: String) -> Self {
+        self.command = Some(command);
+        self
+    }
+
     /// Returns the command that replays the run.
     #[must_use]
     pub fn replay(&self) -> String {
+        if let Some(command) = &self.command {
+            return command.clone();
+        }
         let (file, name) = &self.test;
         let seed = self.seed;
         format!("SEEDLOG_SEED={seed:#x} cargo test -p seedlog-chaos-tests --test {file} -- {name}")

@@ -8,6 +8,7 @@ use crate::{
     digest::Digest,
     engine::first_difference,
     ghost::Ghost,
+    group::Protocol,
     history::Acks,
     node::Release,
     random::Streams,
@@ -15,7 +16,10 @@ use crate::{
     scenario::{Producers, Scenario},
     time::SimTime,
     trace::Trace,
-    workload::{Drain, Operator, Producer, ProducerProfile, Reader, ReaderProfile, SetUp, Target},
+    workload::{
+        Drain, IdempotentProducer, Member, Operator, Producer, ProducerProfile, Reader,
+        ReaderProfile, SetUp, ShippedConsumer, ShippedProducer, Target,
+    },
 };
 
 /// How closely a run is watched. Nothing of it changes the run.
@@ -53,7 +57,7 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
     let streams = Scenario::streams(seed);
     let mut cluster = build(scenario, streams, release, watch);
     let targets = scenario.targets();
-    let ready = set_up(&mut cluster, scenario, streams, &targets);
+    let ready = set_up(&mut cluster, scenario, streams);
     let mut unfinished = (!ready).then(|| {
         let status = cluster.client_status();
         format!("set-up did not end: {status}")
@@ -64,6 +68,10 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
         if !failed(&cluster) {
             let undrained = drain(&mut cluster, scenario, streams, &targets);
             unfinished = unfinished.or(undrained);
+            let limit = cluster.now().plus_millis(GROUPS_MS);
+            cluster.run(limit, |cluster| {
+                cluster.jury().have_groups_settled(cluster.now())
+            });
         }
     }
     let mut extra = Findings::default();
@@ -91,7 +99,7 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
 pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release) -> Cluster {
     let streams = Scenario::streams(seed);
     let mut cluster = build(scenario, streams, release, &Watch::default());
-    let ready = set_up(&mut cluster, scenario, streams, &scenario.targets());
+    let ready = set_up(&mut cluster, scenario, streams);
     assert!(ready, "set-up did not end: {}", cluster.client_status());
     cluster.enter(Phase::Safety);
     cluster
@@ -111,7 +119,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
         streams,
         seats,
         &scenario.surroundings,
-        Jury::new(ghost, checkers),
+        Jury::new(ghost, checkers).with_applications(scenario.application_checkers()),
         Trace::new(watch.trace_lines),
     );
     if let Some(step) = watch.describe {
@@ -126,18 +134,17 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     cluster
 }
 
-fn set_up(
-    cluster: &mut Cluster,
-    scenario: &Scenario,
-    streams: Streams,
-    targets: &[Target],
-) -> bool {
+fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool {
     cluster.enter(Phase::SetUp);
-    let topics = scenario.topics.iter().map(|(topic, _)| topic.clone());
+    let topics = scenario.all_topics().into_iter().map(|(topic, _)| topic);
+    let places = scenario.places();
     let client = SetUp::new(
         scenario.brokers,
         topics.collect(),
-        targets.to_vec(),
+        places
+            .all()
+            .map(|place| Target::new(&places, place))
+            .collect(),
         streams.stream("set-up"),
     );
     cluster.add_client(Box::new(client));
@@ -183,11 +190,65 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
         let operator = Operator::new(operator, scenario.nodes(), targets.to_vec(), stream);
         cluster.add_client(Box::new(operator));
     }
+    add_applications(cluster, scenario, streams, targets, number);
     let limit = cluster.now().plus_millis(scenario.safety_ms);
     cluster.run(limit, |_| false);
     let limit = cluster.now().plus_millis(scenario.patience_ms);
     let least = scenario.least_acknowledged;
     cluster.run(limit, |cluster| cluster.acknowledged() >= least);
+}
+
+/// `number` is that of the last producer so far.
+fn add_applications(
+    cluster: &mut Cluster,
+    scenario: &Scenario,
+    streams: Streams,
+    targets: &[Target],
+    mut number: u32,
+) {
+    let (applications, nodes) = (&scenario.applications, scenario.nodes());
+    assert!(
+        applications.is_empty() || !scenario.plan.recreates(),
+        "idempotent producers and groups cannot be combined with topic recreation"
+    );
+    let mut next = || {
+        number += 1;
+        (number, streams.numbered("application", number.into()))
+    };
+    for producers in &applications.idempotent {
+        for _ in 0..producers.count {
+            let (number, stream) = next();
+            let profile = profile(producers, targets, false);
+            cluster.add_application(Box::new(IdempotentProducer::new(
+                number, nodes, profile, stream,
+            )));
+        }
+    }
+    for _ in 0..applications.shipped_producers {
+        let (number, stream) = next();
+        let producer = ShippedProducer::new(
+            number,
+            scenario.addresses(),
+            targets,
+            scenario.planted,
+            stream,
+        );
+        cluster.add_application(Box::new(producer));
+    }
+    for (index, group) in applications.groups.iter().enumerate() {
+        for plan in &group.members {
+            let (group, (_, stream)) = ((index, group.id.as_str()), next());
+            cluster.add_member(match plan.protocol {
+                Protocol::Shipped => Box::new(ShippedConsumer::new(
+                    group,
+                    scenario.addresses(),
+                    targets,
+                    stream,
+                )),
+                _ => Box::new(Member::new(group, *plan, nodes, targets, stream)),
+            });
+        }
+    }
 }
 
 fn profile(producers: &Producers, targets: &[Target], by_id: bool) -> ProducerProfile {
@@ -308,9 +369,11 @@ fn close(
     };
     Report {
         test: scenario.test.clone(),
+        command: None,
         seed,
         plan: scenario.plan.clone(),
         tally: cluster.tally(),
+        activity: cluster.activity().clone(),
         simulated: cluster.now() - SimTime::START,
         steps: cluster.steps(),
         digest: digest.value(),
@@ -368,6 +431,8 @@ pub fn compare(scenario: &Scenario, seed: u64, release: &Release) -> Option<Diff
 
 /// How long readers have for partitions of which nothing is demanded.
 const LOST_MS: u64 = 10_000;
+/// How long groups have after the drain to stabilise and consume the rest.
+const GROUPS_MS: u64 = 60_000;
 const SET_UP_MS: u64 = 60_000;
 /// How long it takes at most until everybody has heard that a replica is in sync.
 const NEWS_MS: u64 = 2_000;

@@ -4,7 +4,12 @@ use std::{collections::VecDeque, fmt};
 
 use seedlog_core::event::Event;
 
-use crate::{checker::Phase, history::Note, time::SimTime};
+use crate::{
+    application::Observation,
+    checker::{Moment, Phase},
+    history::Note,
+    time::SimTime,
+};
 
 /// A ring of the last lines. Whether it is kept changes nothing in a run.
 #[derive(Debug)]
@@ -17,7 +22,13 @@ pub struct Trace {
 struct Line {
     at: SimTime,
     step: u64,
-    what: What,
+    entry: Entry,
+}
+
+#[derive(Debug)]
+enum Entry {
+    What(What),
+    Observation(usize, Observation),
 }
 
 /// Something worth a line.
@@ -49,14 +60,29 @@ impl Trace {
 
     /// Keeps a line, if lines are kept at all.
     pub fn push(&mut self, at: SimTime, step: u64, what: impl FnOnce() -> What) {
+        self.push_entry(at, step, || Entry::What(what()));
+    }
+
+    pub(crate) fn push_observation(
+        &mut self,
+        moment: Moment,
+        client: usize,
+        observation: Observation,
+    ) {
+        self.push_entry(moment.at, moment.step, || {
+            Entry::Observation(client, observation)
+        });
+    }
+
+    fn push_entry(&mut self, at: SimTime, step: u64, entry: impl FnOnce() -> Entry) {
         if self.capacity == 0 {
             return;
         }
         if self.lines.len() == self.capacity {
             self.lines.pop_front();
         }
-        let what = what();
-        self.lines.push_back(Line { at, step, what });
+        let entry = entry();
+        self.lines.push_back(Line { at, step, entry });
     }
 
     /// Renders the last `count` lines.
@@ -73,7 +99,7 @@ impl Trace {
         let lines = self
             .lines
             .iter()
-            .filter(|line| matches!(line.what, What::Fault(_)));
+            .filter(|line| matches!(line.entry, Entry::What(What::Fault(_))));
         lines
             .map(ToString::to_string)
             .collect::<Vec<_>>()
@@ -84,7 +110,14 @@ impl Trace {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} #{:<8} ", self.at, self.step)?;
-        match &self.what {
+        let what = match &self.entry {
+            Entry::What(what) => what,
+            Entry::Observation(client, Observation::Group(group, seen)) => {
+                return write!(f, "client {client} group {group} {seen:?}");
+            }
+            Entry::Observation(client, seen) => return write!(f, "client {client} {seen:?}"),
+        };
+        match what {
             What::Phase(phase) => write!(f, "======== {phase:?}"),
             What::Event(node, event) => write!(f, "node {node}   {event:?}"),
             What::Node(node, change) => write!(f, "node {node}   -- {change}"),

@@ -10,7 +10,10 @@ use seedlog_core::{
     ids::{TopicPartition, Uuid},
 };
 
+pub(crate) use self::application::ApplicationCheckers;
+use self::application::Context;
 use crate::{
+    application::Observation,
     disk::{DamageDone, Disk, Loss},
     ghost::{Ghost, LogView},
     history::{Note, Place},
@@ -21,6 +24,7 @@ use crate::{
 mod ack_honest;
 mod ack_offset;
 mod alter_partition_clears;
+mod application;
 #[cfg(test)]
 mod bench;
 mod comebacks;
@@ -309,6 +313,7 @@ impl<'a> Verdict<'a> {
 pub struct Jury {
     ghost: Ghost,
     checkers: Vec<Box<dyn Checker>>,
+    applications: ApplicationCheckers,
     findings: Findings,
 }
 
@@ -319,8 +324,41 @@ impl Jury {
         Self {
             ghost,
             checkers,
+            applications: ApplicationCheckers::new(Vec::new(), false),
             findings: Findings::default(),
         }
+    }
+
+    pub(crate) fn with_applications(mut self, applications: ApplicationCheckers) -> Self {
+        self.applications = applications;
+        self
+    }
+
+    /// Shows the application checkers an observation. They also decide when a run ends, so they follow it even with checkers off.
+    pub(crate) fn observe(
+        &mut self,
+        moment: Moment,
+        client: usize,
+        observation: &Observation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        let discarded = &mut Findings::default();
+        let findings = if self.checkers.is_empty() {
+            discarded
+        } else {
+            &mut self.findings
+        };
+        let mut context = Context {
+            ghost: &self.ghost,
+            moment,
+            findings,
+        };
+        self.applications
+            .observe(&mut context, client, observation, cause);
+    }
+
+    pub(crate) fn have_groups_settled(&self, now: SimTime) -> bool {
+        self.applications.have_settled(&self.ghost, now)
     }
 
     /// Shows them what happened.
@@ -341,6 +379,11 @@ impl Jury {
             let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
             checker.judge(&self.ghost, &mut verdict);
         }
+        self.applications.judge(&mut Context {
+            ghost: &self.ghost,
+            moment,
+            findings: &mut self.findings,
+        });
     }
 
     /// Returns what they found so far.

@@ -84,7 +84,7 @@ impl Checker for ProduceAnswered {
                 return;
             }
         }
-        for place in ghost.places().all() {
+        for place in ghost.places().of_clients() {
             let drained = ghost.drained_bounds(place).is_some();
             if !drained && !is_excused(place) {
                 verdict.fail(

@@ -1,9 +1,13 @@
 //! The clients' side.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    ops::{Deref, DerefMut},
+};
 
 use super::{Cluster, Happening};
 use crate::{
+    application::Application,
     checker::{Cause, Seen},
     client::{Client, ClientInput, ClientLink, ClientOutput},
     clock::Clock,
@@ -19,18 +23,48 @@ use crate::{
 pub struct ClientId(pub usize);
 
 #[derive(Debug)]
+pub(super) enum Machine {
+    Plain(Box<dyn Client>),
+    Application(Box<dyn Application>),
+}
+
+impl Deref for Machine {
+    type Target = dyn Client;
+
+    fn deref(&self) -> &Self::Target {
+        match self {
+            Self::Plain(client) => client.as_ref(),
+            Self::Application(application) => application.as_ref(),
+        }
+    }
+}
+
+impl DerefMut for Machine {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        match self {
+            Self::Plain(client) => client.as_mut(),
+            Self::Application(application) => application.as_mut(),
+        }
+    }
+}
+
+#[derive(Debug)]
 pub(super) struct Visitor {
-    machine: Box<dyn Client>,
-    clock: Clock,
+    pub(super) machine: Machine,
+    pub(super) clock: Clock,
     links: BTreeMap<ClientLink, LinkId>,
     armed: Option<SimTime>,
     /// The node whose frame is being handled, and when the frame left.
-    cause: Option<(usize, Stamp)>,
+    pub(super) cause: Option<(usize, Stamp)>,
 }
 
 impl Cluster {
     /// Adds a client, which starts at once.
     pub fn add_client(&mut self, machine: Box<dyn Client>) -> ClientId {
+        self.add_machine(Machine::Plain(machine))
+    }
+
+    pub(super) fn add_machine(&mut self, machine: Machine) -> ClientId {
         let client = self.visitors.len();
         self.visitors.push(Visitor {
             machine,
@@ -125,6 +159,7 @@ impl Cluster {
         while let Some(output) = self.visitors[client].machine.poll_output() {
             self.obey(client, output);
         }
+        self.collect_observations(client);
         self.arm_client(client);
     }
 

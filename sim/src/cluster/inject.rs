@@ -204,6 +204,7 @@ impl Cluster {
             }
             Fault::Ordered { order } => self.order(order),
             Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
+            Fault::Member { member, fault } => self.strike_member(*member, *fault),
             Fault::Lull { for_ms } => self.rest(*for_ms),
             Fault::Jam { path, jam, for_ms } => {
                 let now = self.engine.now();

@@ -21,6 +21,7 @@ use crate::{
 };
 
 mod aiming;
+mod applications;
 mod catching_up;
 mod client_side;
 mod host;
@@ -37,6 +38,7 @@ mod waiting;
 pub use client_side::ClientId;
 pub use tally::{CONSEQUENCES, FaultTally, Tally};
 
+use applications::Applications;
 use client_side::Visitor;
 use host::{Door, Happening, Host, Status};
 use waiting::PlanRunner;
@@ -59,6 +61,7 @@ pub struct Cluster {
     network: Network,
     hosts: Vec<Host>,
     visitors: Vec<Visitor>,
+    applications: Applications,
     links_of_clients: BTreeMap<LinkId, (usize, crate::client::ClientLink)>,
     /// Connections that nodes dialled, by the node's own number.
     links_of_nodes: BTreeMap<LinkId, ConnectionId>,
@@ -141,6 +144,7 @@ impl Cluster {
             orders: 0,
             topics: Vec::new(),
             visitors: Vec::new(),
+            applications: Applications::default(),
             links_of_clients: BTreeMap::new(),
             links_of_nodes: BTreeMap::new(),
             jury,

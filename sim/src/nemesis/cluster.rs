@@ -315,7 +315,7 @@ fn at_leaders(node: usize, at: u64, stream: &mut Stream) -> Trigger {
 }
 
 /// Something that happens to whoever has a role at that moment.
-fn aimed(at: Aim, stream: &mut Stream) -> Fault {
+pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
     let fault = match stream.below(6) {
         0 | 1 => crash(0, stream),
         2 => power_loss(0, stream),

@@ -18,11 +18,13 @@ use crate::{
 };
 
 mod ambush;
+mod applications;
 mod beside;
 mod cluster;
 mod recreation;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
+pub use applications::with_applications;
 pub use cluster::cluster_swarm;
 
 /// Draws fault plans.

@@ -1,11 +1,13 @@
 //! Workloads: clients that write and read over the wire, and note what they asked and were told.
 //!
 //! They speak Kafka's protocol by the wire crate and nothing of the code under test, retry as Kafka's clients do, and never
-//! carry a value twice.
+//! carry a value twice. The exception is `shipped`, which puts Seedlog's own client machines under test.
 
 mod admin;
 mod drain;
 mod errand;
+mod idempotent;
+mod member;
 mod operator;
 mod producer;
 mod reader;
@@ -13,13 +15,17 @@ mod recreation;
 mod router;
 mod session;
 mod setup;
+mod shipped;
 mod wire;
 
 pub use drain::Drain;
 pub use errand::Errand;
+pub(crate) use idempotent::IdempotentProducer;
+pub(crate) use member::Member;
 pub use operator::Operator;
 pub use producer::{Producer, ProducerProfile};
 pub use reader::{Reader, ReaderProfile};
 pub use recreation::Recreation;
 pub use setup::{SetUp, TopicPlan};
+pub(crate) use shipped::{ShippedConsumer, ShippedProducer};
 pub use wire::Target;

@@ -304,7 +304,7 @@ impl Client for Producer {
 }
 
 /// The outcome code of a lost connection; no code of the protocol.
-const DISCONNECTED: i16 = -2;
+pub(super) const DISCONNECTED: i16 = -2;
 const SLACK_MS: u64 = 2_000;
 /// How many batches of one partition may wait to be sent again.
 const RETRIES_WAITING_MAX: usize = 4;

@@ -89,6 +89,36 @@ impl<T: fmt::Debug> Router<T> {
         }
     }
 
+    /// Numbers its links apart from those of a client's first router. Each router ignores the inputs of the other.
+    pub(super) fn with_second_links(mut self) -> Self {
+        for session in &mut self.sessions {
+            session.skip_links(1 << (LINKS_BITS - 1));
+        }
+        self
+    }
+
+    /// Requests metadata even from a single node, to learn the topic ids.
+    pub(super) fn with_topic_ids(mut self) -> Self {
+        self.known.fill(None);
+        self.is_stale = true;
+        self
+    }
+
+    /// Picks a connected node at random.
+    pub(super) fn pick_open(&mut self) -> Option<usize> {
+        let open: Vec<usize> = (0..self.nodes())
+            .filter(|node| self.is_open(*node))
+            .collect();
+        (!open.is_empty()).then(|| *self.stream.pick(&open))
+    }
+
+    /// Replaces the connection to a node and discards its requests.
+    pub(super) fn reconnect(&mut self, now: Now, node: usize) {
+        if let Some(link) = self.sessions[node].link() {
+            self.step(now, node, ClientInput::Closed(link), &mut Vec::new());
+        }
+    }
+
     pub(super) const fn stream(&mut self) -> &mut Stream {
         &mut self.stream
     }
@@ -274,16 +304,12 @@ impl<T: fmt::Debug> Router<T> {
         if !self.is_stale || self.is_asking || self.ask_at > now.instant {
             return;
         }
-        let open: Vec<usize> = (0..self.nodes())
-            .filter(|node| self.is_open(*node))
-            .collect();
-        if open.is_empty() {
+        let Some(node) = self.pick_open() else {
             for node in 0..self.nodes() {
                 self.begin(now, node);
             }
             return;
-        }
-        let node = *self.stream.pick(&open);
+        };
         let (versions, targets) = (self.versions, &self.targets);
         self.is_asking = true;
         self.sessions[node].send(now, METADATA_LIMIT_MS, Some(Ask::Metadata), |id| {

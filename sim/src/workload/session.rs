@@ -68,6 +68,15 @@ impl<T: std::fmt::Debug> Session<T> {
         }
     }
 
+    /// Leaves so many link numbers to another session with the same node.
+    pub(super) const fn skip_links(&mut self, count: u32) {
+        self.next_link += count;
+    }
+
+    pub(super) const fn link(&self) -> Option<ClientLink> {
+        self.link
+    }
+
     pub(super) const fn is_open(&self) -> bool {
         self.open
     }

@@ -423,7 +423,7 @@ impl Versions {
 }
 
 /// Returns the index of a node by its id; nodes are numbered from 1.
-fn node(id: i32) -> Option<usize> {
+pub(super) fn node(id: i32) -> Option<usize> {
     usize::try_from(id).ok()?.checked_sub(1)
 }
 

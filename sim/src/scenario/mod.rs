@@ -1,5 +1,7 @@
 //! A scenario: what is set up, what works on it, and what goes wrong. A run of it is a pure function of it and a seed.
 
+mod applications;
+
 use std::collections::BTreeMap;
 
 use seedlog_core::{
@@ -9,6 +11,7 @@ use seedlog_core::{
     protocol::Listener as Kind,
 };
 
+use self::applications::Applications;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
@@ -80,6 +83,7 @@ pub struct Scenario {
     own_properties: BTreeMap<usize, BTreeMap<String, String>>,
     pub(crate) topics: Vec<(TopicPlan, Rule)>,
     pub(crate) producers: Vec<Producers>,
+    pub(crate) applications: Applications,
     pub(crate) readers: usize,
     pub(crate) follower_readers: usize,
     pub(crate) operators: usize,
@@ -109,6 +113,7 @@ impl Scenario {
             own_properties: BTreeMap::new(),
             topics: Vec::new(),
             producers: Vec::new(),
+            applications: Applications::default(),
             readers: 0,
             follower_readers: 0,
             operators: 0,
@@ -349,7 +354,7 @@ impl Scenario {
     #[must_use]
     pub fn targets(&self) -> Vec<Target> {
         let places = self.places();
-        let all = places.all();
+        let all = places.of_clients();
         all.map(|place| Target::new(&places, place)).collect()
     }
 
@@ -360,7 +365,8 @@ impl Scenario {
     }
 
     pub(crate) fn places(&self) -> Places {
-        let partitions = self.topics.iter().flat_map(|(topic, _)| {
+        let topics = self.all_topics();
+        let partitions = topics.iter().flat_map(|(topic, _)| {
             let name = TopicName::new(&topic.name);
             (0..topic.partitions).map(move |partition| TopicPartition {
                 topic: name.clone(),
@@ -382,7 +388,7 @@ impl Scenario {
             };
             (0..topic.partitions).map(move |_| promise)
         };
-        self.topics.iter().flat_map(of_topic).collect()
+        self.all_topics().iter().flat_map(of_topic).collect()
     }
 
     /// Returns the rack of a broker, or of the reader of the same number.
@@ -423,7 +429,8 @@ impl Scenario {
     }
 
     fn properties_of(&self, node: usize) -> BTreeMap<String, String> {
-        let mut properties = self.properties.clone();
+        let mut properties = self.applications.properties();
+        properties.extend(self.properties.clone());
         if let Some(own) = self.own_properties.get(&node) {
             properties.extend(own.clone());
         }
@@ -434,7 +441,7 @@ impl Scenario {
         let mut listeners = vec![Listener {
             name: "PLAINTEXT".to_owned(),
             advertised_host: host_name(node),
-            advertised_port: 9092,
+            advertised_port: CLIENT_PORT,
             kind: Kind::Broker,
         }];
         // A node alone talks to itself without a connection.
@@ -459,6 +466,7 @@ fn controller_listener(node: usize) -> Listener {
     }
 }
 
+const CLIENT_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 /// The position of the listener of clients and other replicas among a broker's listeners: what a cut of the data plane names.
 pub const DATA_PLANE: u16 = 0;

@@ -1,0 +1,219 @@
+//! Idempotent producers and consumer groups on three brokers, while leaders, coordinators and members fail.
+
+use seedlog_chaos_tests::seeds::{activity, check, effective};
+use seedlog_sim::{
+    disk::{Damage, Survival},
+    group::{Group, MemberFault, Protocol},
+    history::Acks,
+    plan::{Aim, ClockFault, Fault, Glob},
+    report::Report,
+    scenario::{Producers, Rule, Scenario},
+};
+
+const CRASH: Fault = Fault::Crash {
+    node: 0,
+    down_ms: 3_000,
+};
+const BLACKOUT: Fault = Fault::PowerLossAll {
+    down_ms: 200,
+    survival: Survival::Nothing,
+};
+
+fn scenario(name: &str) -> Scenario {
+    Scenario::new("applications", name)
+        .brokers(3)
+        .property("broker.session.timeout.ms", "2000")
+        .property("broker.heartbeat.interval.ms", "300")
+        .property("replica.socket.timeout.ms", "3000")
+        .topic("orders", 4, Rule::Durable)
+        .replication(3, 2)
+        .config("internal.segment.bytes", "8192")
+        .idempotent_producers(Producers {
+            pause_ms: (1, 250),
+            ..Producers::new(1, Acks::All)
+        })
+        .lasting_ms(25_000)
+}
+
+fn aimed(at: Aim, fault: Fault) -> Fault {
+    Fault::Aimed {
+        at,
+        fault: Box::new(fault),
+    }
+}
+
+const fn member(member: usize, fault: MemberFault) -> Fault {
+    Fault::Member { member, fault }
+}
+
+/// All checkers hold without an exemption for lost data, and the run did what it is named for.
+fn run(scenario: &Scenario, activities: &[&str]) -> Vec<Report> {
+    let reports = check(2, scenario);
+    for name in activities {
+        assert!(activity(&reports, name) > 0, "no {name}");
+    }
+    for report in &reports {
+        let mut allowed = report.findings.allowed.keys();
+        assert!(
+            !allowed.any(|what| what.contains("group") || what.contains("loss")),
+            "{report}"
+        );
+    }
+    reports
+}
+
+/// A zombie commits after its session, the coordinator crashes in a rebalance, then its successor is paused past a session.
+fn churn(name: &str, group: Group, assignment: &str) {
+    let scenario = scenario(name).group(group);
+    let coordinator = scenario.coordinator("g");
+    let scenario = scenario
+        .fault_at(4_000, member(0, MemberFault::Zombie { for_ms: 6_000 }))
+        .fault_at(11_000, member(1, MemberFault::Leave { for_ms: 1_000 }))
+        .fault_at(11_020, aimed(coordinator, CRASH))
+        .fault_at(16_000, member(2, MemberFault::Stall { for_ms: 7_000 }))
+        .fault_at(
+            18_000,
+            aimed(
+                coordinator,
+                Fault::Pause {
+                    node: 0,
+                    for_ms: 5_000,
+                },
+            ),
+        )
+        .fault_at(24_000, member(0, MemberFault::CrashWhileJoining));
+    let reports = run(&scenario, &[assignment, "commit", "commit-fenced"]);
+    for kind in [
+        "member-zombie",
+        "member-leave",
+        "member-stall",
+        "crash",
+        "pause",
+    ] {
+        assert!(effective(&reports, kind) > 0, "no {kind}");
+    }
+}
+
+#[test]
+fn retries_across_failovers_are_stored_once_and_in_order() {
+    let scenario = scenario("retries_across_failovers_are_stored_once_and_in_order")
+        .shipped_producers(1)
+        .fault_at(3_000, aimed(Aim::Leader { place: 0 }, CRASH))
+        .fault_at(9_000, aimed(Aim::Controller, CRASH))
+        .fault_at(
+            15_000,
+            aimed(
+                Aim::Leader { place: 1 },
+                Fault::Pause {
+                    node: 0,
+                    for_ms: 6_000,
+                },
+            ),
+        );
+    run(
+        &scenario,
+        &["idempotent-retry", "shipped-retry", "sequence-gap"],
+    );
+}
+
+#[test]
+fn producer_state_survives_power_loss_and_corrupt_snapshots() {
+    let mut scenario = scenario("producer_state_survives_power_loss_and_corrupt_snapshots")
+        .fault_at(10_000, BLACKOUT);
+    for node in 0..3 {
+        for damage in [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove] {
+            let file = Glob::new("*.snapshot");
+            scenario = scenario.fault_at(
+                10_010,
+                Fault::Damage {
+                    node,
+                    damage,
+                    file,
+                    down_ms: 200,
+                    clean: false,
+                },
+            );
+        }
+    }
+    let reports = run(&scenario, &["idempotent-retry"]);
+    assert!(
+        effective(&reports, "bit-flip") > 0,
+        "no snapshot was corrupted"
+    );
+}
+
+#[test]
+fn eager_group_survives_churn() {
+    let group = Group::new("g").members(3, Protocol::Eager);
+    churn("eager_group_survives_churn", group, "eager-assignment");
+}
+
+#[test]
+fn cooperative_group_survives_churn() {
+    let group = Group::new("g").members(3, Protocol::Cooperative);
+    churn(
+        "cooperative_group_survives_churn",
+        group,
+        "cooperative-assignment",
+    );
+}
+
+#[test]
+fn static_group_survives_churn() {
+    let group = Group::new("g").static_members(3, Protocol::Eager);
+    churn("static_group_survives_churn", group, "static-assignment");
+}
+
+#[test]
+fn consumer_protocol_group_survives_churn() {
+    let group = Group::new("g")
+        .members(1, Protocol::Consumer)
+        .static_members(2, Protocol::Consumer);
+    churn(
+        "consumer_protocol_group_survives_churn",
+        group,
+        "consumer-assignment",
+    );
+}
+
+/// The only KIP-848 member leaves and returns, so the group is downgraded and upgraded online.
+#[test]
+fn mixed_group_survives_churn() {
+    let group = Group::new("g")
+        .members(1, Protocol::Eager)
+        .members(1, Protocol::Consumer)
+        .members(1, Protocol::Shipped);
+    churn("mixed_group_survives_churn", group, "shipped-assignment");
+}
+
+#[test]
+fn committed_offsets_survive_power_loss_of_all() {
+    let scenario = scenario("committed_offsets_survive_power_loss_of_all")
+        .group(Group::new("g").members(2, Protocol::Consumer))
+        .group(Group::new("h").members(1, Protocol::Manual))
+        .fault_at(5_000, BLACKOUT)
+        .fault_at(15_000, BLACKOUT);
+    let reports = run(&scenario, &["commit", "manual-assignment", "offset-fetch"]);
+    assert!(effective(&reports, "power-loss-all") > 0);
+}
+
+#[test]
+fn offsets_of_an_idle_member_outlive_their_retention() {
+    let scenario = scenario("offsets_of_an_idle_member_outlive_their_retention")
+        .property("offsets.retention.minutes", "1")
+        .property("offsets.retention.check.interval.ms", "500")
+        .group(Group::new("g").members(1, Protocol::Eager))
+        .fault_at(3_000, Fault::Lull { for_ms: 30_000 });
+    let jump = aimed(
+        scenario.coordinator("g"),
+        Fault::Clock {
+            node: 0,
+            fault: ClockFault::Jump { by_ms: 120_000 },
+        },
+    );
+    let reports = run(
+        &scenario.fault_at(10_000, jump),
+        &["commit", "offset-fetch"],
+    );
+    assert!(effective(&reports, "clock-jump") > 0);
+}

@@ -1,0 +1,98 @@
+//! PidUnique, ProducerState, duplicate and nonmonotonic-send: an idempotent producer's records are stored once and in order.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Context, is_from_leader, may_have_lost_data};
+use crate::{application::Observation, batch::ValueId, checker::Cause, history::Place};
+
+#[derive(Debug, Default)]
+pub(super) struct Idempotence {
+    producers: BTreeSet<u64>,
+    ids: BTreeSet<i64>,
+}
+
+impl Idempotence {
+    pub(super) fn observe(
+        &mut self,
+        context: &mut Context<'_>,
+        observation: &Observation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        let ghost = context.ghost;
+        match *observation {
+            Observation::Idempotent { producer } => {
+                self.producers.insert(producer);
+            }
+            Observation::ProducerId { id } => {
+                let is_new = self.ids.insert(id);
+                if !is_new && !ghost.is_beyond_any() {
+                    context.verdict("PidUnique").fail(
+                        "a producer id is issued once",
+                        format!("id {id} was issued again"),
+                    );
+                }
+            }
+            Observation::OutOfOrder { place, previous } => {
+                let is_deleted = previous.is_some_and(|offset| offset < ghost.start(place));
+                let mut verdict = context.verdict("ProducerState");
+                if is_deleted
+                    || may_have_lost_data(ghost, place)
+                    || !is_from_leader(ghost, place, cause)
+                {
+                    verdict.allow("sequence rejected by a leader that may lack the previous batch");
+                } else {
+                    verdict.fail(
+                        "the batch after an acknowledged one is appended, or recognised as a duplicate",
+                        format!("{}: OUT_OF_ORDER_SEQUENCE_NUMBER after the batch at {previous:?}", ghost.places().partition(place)),
+                    );
+                }
+            }
+            Observation::Activity(_) | Observation::Group(..) => {}
+        }
+    }
+
+    pub(super) fn judge(&self, context: &mut Context<'_>) {
+        for place in context.ghost.places().of_clients() {
+            self.judge_log(context, place);
+        }
+    }
+
+    fn judge_log(&self, context: &mut Context<'_>, place: Place) {
+        let ghost = context.ghost;
+        let partition = ghost.places().partition(place);
+        let mut offsets: BTreeMap<ValueId, i64> = BTreeMap::new();
+        let mut latest: BTreeMap<u64, ValueId> = BTreeMap::new();
+        for (offset, record) in ghost.drained(place) {
+            let Some(value) = record
+                .value
+                .filter(|value| self.producers.contains(&(value.0 >> 32)))
+            else {
+                continue;
+            };
+            if let Some(first) = offsets.insert(value, *offset) {
+                return context.verdict("duplicate").fail(
+                    "an idempotent producer's record is stored once",
+                    format!("{partition} has {value} at offsets {first} and {offset}"),
+                );
+            }
+            // An abandoned batch may arrive after its producer has moved on to a new id.
+            let is_acknowledged = ghost
+                .writer_of(value)
+                .is_some_and(|(_, write)| write.acked.is_some());
+            if is_acknowledged
+                && let Some(later) = latest
+                    .insert(value.0 >> 32, value)
+                    .filter(|before| *before > value)
+            {
+                let mut verdict = context.verdict("nonmonotonic-send");
+                if !may_have_lost_data(ghost, place) {
+                    return verdict.fail(
+                        "an idempotent producer's records are stored in the order sent",
+                        format!("{partition} has {value} at offset {offset}, after {later}"),
+                    );
+                }
+                verdict.allow("records reordered after an allowed loss of producer state");
+            }
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Checkers of idempotent producers and consumer groups.
+//!
+//! They judge what applications sent and received, and never look at producer or coordinator state. The reference model only
+//! supplies exemptions: data that the configuration allowed to be lost, and responses from a deposed leader.
+
+mod idempotence;
+mod offsets;
+mod ownership;
+mod progress;
+#[cfg(test)]
+mod tests;
+
+use seedlog_core::time::Instant;
+
+use self::{
+    idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
+};
+use super::{Cause, Findings, Moment, Verdict, linear_read::is_deposed};
+use crate::{
+    application::{GroupObservation, Observation},
+    ghost::Ghost,
+    history::Place,
+    time::SimTime,
+};
+
+#[derive(Debug)]
+pub(crate) struct ApplicationCheckers {
+    idempotence: Idempotence,
+    groups: Vec<GroupCheckers>,
+}
+
+#[derive(Debug)]
+struct GroupCheckers {
+    id: String,
+    /// The group's partition of the offsets topic.
+    log: Place,
+    ownership: Ownership,
+    offsets: CommittedOffsets,
+    progress: Progress,
+}
+
+/// The reference model, the present, and where findings go.
+pub(super) struct Context<'a> {
+    pub(super) ghost: &'a Ghost,
+    pub(super) moment: Moment,
+    pub(super) findings: &'a mut Findings,
+}
+
+impl Context<'_> {
+    const fn verdict(&mut self, checker: &'static str) -> Verdict<'_> {
+        Verdict::new(checker, self.moment, self.findings)
+    }
+}
+
+/// A broken guarantee of a group.
+struct Violation {
+    checker: &'static str,
+    guarantee: &'static str,
+    seen: String,
+}
+
+impl ApplicationCheckers {
+    /// Takes each group's id and partition of the offsets topic, and whether offsets can reach their retention in the run.
+    pub(crate) fn new(groups: Vec<(String, Place)>, offsets_expire: bool) -> Self {
+        let group = |(id, log)| GroupCheckers {
+            id,
+            log,
+            ownership: Ownership::default(),
+            offsets: CommittedOffsets::new(offsets_expire),
+            progress: Progress::default(),
+        };
+        Self {
+            idempotence: Idempotence::default(),
+            groups: groups.into_iter().map(group).collect(),
+        }
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        context: &mut Context<'_>,
+        client: usize,
+        observation: &Observation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        match observation {
+            Observation::Group(group, observation) => {
+                self.groups[*group].observe(context, client, observation, cause)
+            }
+            _ => self.idempotence.observe(context, observation, cause),
+        }
+    }
+
+    /// Whether every group is stable and has consumed what the drain read.
+    pub(super) fn have_settled(&self, ghost: &Ghost, now: SimTime) -> bool {
+        self.groups
+            .iter()
+            .all(|group| group.is_exempt(ghost) || group.check_settled(ghost, now).is_ok())
+    }
+
+    pub(super) fn judge(&self, context: &mut Context<'_>) {
+        self.idempotence.judge(context);
+        for group in &self.groups {
+            if group.is_exempt(context.ghost) {
+                context
+                    .verdict("GroupStable")
+                    .allow("group not required to stabilise: a fault outlasts the run");
+            } else if let Err(violation) = group.check_settled(context.ghost, context.moment.at) {
+                group.report(context, &violation);
+            }
+        }
+    }
+}
+
+impl GroupCheckers {
+    fn observe(
+        &mut self,
+        context: &mut Context<'_>,
+        client: usize,
+        observation: &GroupObservation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        let (ghost, now) = (context.ghost, context.moment.at);
+        // As in Kafka, a deposed coordinator serves heartbeats and reads until it learns of its successor.
+        let is_read = matches!(
+            observation,
+            GroupObservation::Confirmed { .. } | GroupObservation::Fetched { .. }
+        );
+        if is_read && !is_from_leader(ghost, self.log, cause) {
+            return;
+        }
+        if let Err(violation) = self.progress.observe(ghost, client, observation) {
+            self.report(context, &violation);
+        }
+        let ownership = self.ownership.observe(now, client, observation);
+        let offsets = self.offsets.observe(now, client, observation);
+        match ownership.and(offsets) {
+            Ok(()) => {}
+            Err(violation) if may_have_lost_data(ghost, self.log) => {
+                context
+                    .verdict(violation.checker)
+                    .allow("group state rolled back by an allowed loss in the offsets topic");
+            }
+            Err(violation) => self.report(context, &violation),
+        }
+    }
+
+    /// A corrupt partition stops every consumer that it is assigned to.
+    fn is_exempt(&self, ghost: &Ghost) -> bool {
+        !is_available(ghost, self.log)
+            || ghost
+                .places()
+                .of_clients()
+                .any(|place| ghost.is_damaged(place))
+    }
+
+    fn check_settled(&self, ghost: &Ghost, now: SimTime) -> Result<(), Violation> {
+        self.ownership.check_stable(ghost, now)?;
+        self.progress.check_complete(ghost)
+    }
+
+    fn report(&self, context: &mut Context<'_>, violation: &Violation) {
+        let seen = format!("group {}: {}", self.id, violation.seen);
+        context
+            .verdict(violation.checker)
+            .fail(violation.guarantee, seen);
+    }
+}
+
+const fn sim_time(instant: Instant) -> SimTime {
+    SimTime::from_nanos(instant.as_nanos())
+}
+
+/// Whether a response came from a leader of the partition that had no successor.
+fn is_from_leader(ghost: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
+    ghost.promise(place).copies == 1
+        || cause.is_some_and(|cause| {
+            ghost.leadership(cause.node, place, cause.left).is_some()
+                && !is_deposed(ghost, place, cause)
+        })
+}
+
+/// Whether faults went beyond what the partition's configuration guarantees to survive.
+fn may_have_lost_data(ghost: &Ghost, place: Place) -> bool {
+    ghost.lost_since(place, SimTime::START).is_some()
+        || ghost.is_damaged(place)
+        || ghost.is_beyond_any()
+}
+
+/// Whether the healed cluster must serve a partition, and no node that stays cut off holds clients by claiming to lead it.
+fn is_available(ghost: &Ghost, place: Place) -> bool {
+    let mut replicas = ghost.copies(place).iter();
+    let has_stranded_leader = replicas
+        .any(|(node, replica)| ghost.is_left_behind(*node) && replica.runs && replica.leads);
+    ghost.can_go_on(place)
+        && !ghost.is_offline(place)
+        && !ghost.is_beyond_any()
+        && !has_stranded_leader
+}

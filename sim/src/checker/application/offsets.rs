@@ -1,0 +1,165 @@
+//! OffsetDurable: OffsetFetch returns the newest commit acknowledged before it, or a concurrent or unresolved one.
+//!
+//! Offsets may expire only while the group has no member.
+
+use std::collections::BTreeMap;
+
+use super::{Violation, sim_time};
+use crate::{
+    application::{GroupObservation, NO_OFFSET},
+    history::Place,
+    time::SimTime,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct CommittedOffsets {
+    may_expire: bool,
+    /// The commits that may have been applied.
+    attempts: BTreeMap<Place, Vec<Attempt>>,
+    acknowledged: BTreeMap<Place, Vec<Acknowledged>>,
+    /// When each tenure was first confirmed.
+    member_since: BTreeMap<(usize, u32), SimTime>,
+    /// The last commit that was found missing, and when.
+    expired: BTreeMap<Place, (Acknowledged, SimTime)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    offset: i64,
+    /// Client and send time, if a single request carried it.
+    request: Option<(usize, SimTime)>,
+    /// The latest time at which it can take effect.
+    applied_by: SimTime,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    offset: i64,
+    sent: SimTime,
+    at: SimTime,
+}
+
+impl CommittedOffsets {
+    pub(super) fn new(may_expire: bool) -> Self {
+        Self {
+            may_expire,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        now: SimTime,
+        client: usize,
+        observation: &GroupObservation,
+    ) -> Result<(), Violation> {
+        match observation {
+            GroupObservation::Committing { offsets, once } => {
+                for (place, offset) in offsets {
+                    let attempt = Attempt {
+                        offset: *offset,
+                        request: once.then_some((client, now)),
+                        applied_by: SimTime::NEVER,
+                    };
+                    self.attempts.entry(*place).or_default().push(attempt);
+                }
+            }
+            GroupObservation::Committed { sent, offsets, .. } => {
+                let sent = sim_time(*sent);
+                for (place, offset) in offsets {
+                    let mut attempts = self.attempts.entry(*place).or_default().iter_mut();
+                    if let Some(attempt) =
+                        attempts.rfind(|attempt| attempt.request == Some((client, sent)))
+                    {
+                        attempt.applied_by = now;
+                    }
+                    self.acknowledged
+                        .entry(*place)
+                        .or_default()
+                        .push(Acknowledged {
+                            offset: *offset,
+                            sent,
+                            at: now,
+                        });
+                }
+            }
+            GroupObservation::CommitRejected { sent } => {
+                for attempts in self.attempts.values_mut() {
+                    attempts.retain(|attempt| attempt.request != Some((client, sim_time(*sent))));
+                }
+            }
+            GroupObservation::Fetched { sent, offsets } => {
+                for (place, offset) in offsets {
+                    self.check_fetched(now, sim_time(*sent), *place, *offset)?;
+                }
+            }
+            GroupObservation::Confirmed { tenure, sent } => {
+                let since = *self.member_since.entry((client, *tenure)).or_insert(now);
+                return self.check_expiry(client, since, sim_time(*sent));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn check_fetched(
+        &mut self,
+        now: SimTime,
+        sent: SimTime,
+        place: Place,
+        offset: i64,
+    ) -> Result<(), Violation> {
+        let acknowledged = self.acknowledged.get(&place).into_iter().flatten();
+        let newest = acknowledged
+            .filter(|commit| commit.at <= sent)
+            .max_by_key(|commit| commit.sent)
+            .copied();
+        let is_valid = match newest {
+            None if offset == NO_OFFSET => true,
+            Some(commit) if offset == NO_OFFSET && self.may_expire => {
+                self.expired.insert(place, (commit, now));
+                true
+            }
+            _ => {
+                let mut attempts = self.attempts.get(&place).into_iter().flatten().rev();
+                attempts.any(|attempt| {
+                    attempt.offset == offset
+                        && newest.is_none_or(|newest| attempt.applied_by > newest.sent)
+                })
+            }
+        };
+        if is_valid {
+            return Ok(());
+        }
+        let newest = newest.map_or_else(
+            || "no commit was acknowledged".to_owned(),
+            |commit| format!("{} was acknowledged at {}", commit.offset, commit.at),
+        );
+        Err(Violation {
+            checker: "OffsetDurable",
+            guarantee: "OffsetFetch returns the last acknowledged commit or a concurrent one",
+            seen: format!(
+                "a request of {sent} returned {offset} for place {}; {newest}",
+                place.0
+            ),
+        })
+    }
+
+    /// Fails if a commit vanished between `since` and `until`, during which the client was a member.
+    fn check_expiry(&self, client: usize, since: SimTime, until: SimTime) -> Result<(), Violation> {
+        let mut expired = self.expired.iter();
+        let Some((place, (commit, missed))) =
+            expired.find(|(_, (commit, missed))| since <= commit.sent && *missed <= until)
+        else {
+            return Ok(());
+        };
+        Err(Violation {
+            checker: "OffsetDurable",
+            guarantee: "offsets do not expire while the group has a member",
+            seen: format!(
+                "offset {} of place {}, acknowledged at {}, was gone at {missed}; client {client} has been a member since {since}",
+                commit.offset, place.0, commit.at
+            ),
+        })
+    }
+}

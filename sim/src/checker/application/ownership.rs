@@ -1,0 +1,185 @@
+//! GroupExclusive, CommitFenced and GroupStable: who owns which partition.
+//!
+//! Two members may believe that they own a partition, because a stalled member does not know that it was removed. But when the
+//! coordinator confirms one of them while the other holds on, the other is *superseded*: none of its later requests may succeed.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::protocol::ErrorCode;
+
+use super::{Violation, sim_time};
+use crate::{application::GroupObservation, ghost::Ghost, history::Place, time::SimTime};
+
+#[derive(Debug, Default)]
+pub(super) struct Ownership {
+    /// All members, and whether they report heartbeats.
+    clients: BTreeMap<usize, bool>,
+    /// By client and tenure number.
+    tenures: BTreeMap<(usize, u32), Tenure>,
+    changed_at: SimTime,
+    /// When the coordinator last returned offsets, which it cannot while loading.
+    served_at: SimTime,
+    last_error: Option<ErrorCode>,
+}
+
+#[derive(Debug, Default)]
+struct Tenure {
+    /// Each partition, and since when.
+    owns: BTreeMap<Place, SimTime>,
+    confirmed_at: SimTime,
+    superseded: Option<Takeover>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Takeover {
+    at: SimTime,
+    by: usize,
+    place: Place,
+}
+
+impl Ownership {
+    pub(super) fn observe(
+        &mut self,
+        now: SimTime,
+        client: usize,
+        observation: &GroupObservation,
+    ) -> Result<(), Violation> {
+        match observation {
+            GroupObservation::Subscribed { heartbeats } => {
+                self.clients.insert(client, *heartbeats);
+            }
+            GroupObservation::Owns { tenure, places } => {
+                let owns = &mut self.tenures.entry((client, *tenure)).or_default().owns;
+                *owns = places
+                    .iter()
+                    .map(|place| (*place, owns.get(place).copied().unwrap_or(now)))
+                    .collect();
+                self.changed_at = now;
+            }
+            GroupObservation::Ended { tenure } => {
+                self.tenures.remove(&(client, *tenure));
+                self.changed_at = now;
+            }
+            GroupObservation::Confirmed { tenure, sent } => {
+                let (key, sent) = ((client, *tenure), sim_time(*sent));
+                self.confirm(now, key, sent);
+                return self.check_valid(
+                    key,
+                    sent,
+                    "GroupExclusive",
+                    "a partition has one owner among the valid members",
+                );
+            }
+            GroupObservation::Committed { tenure, sent, .. } => {
+                let guarantee = "a member cannot commit after its partition was taken over";
+                return self.check_valid(
+                    (client, *tenure),
+                    sim_time(*sent),
+                    "CommitFenced",
+                    guarantee,
+                );
+            }
+            GroupObservation::Heartbeat { tenure } => {
+                self.tenures
+                    .entry((client, *tenure))
+                    .or_default()
+                    .confirmed_at = now;
+            }
+            GroupObservation::Fetched { .. } => self.served_at = now,
+            GroupObservation::Failed(error) => self.last_error = Some(*error),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn confirm(&mut self, now: SimTime, key: (usize, u32), sent: SimTime) {
+        let Some(mut confirmed) = self.tenures.remove(&key) else {
+            return;
+        };
+        for other in self.tenures.values_mut() {
+            let shared = other
+                .owns
+                .iter()
+                .find(|(place, since)| **since < sent && confirmed.owns.contains_key(place));
+            if let Some((place, _)) = shared {
+                other.superseded.get_or_insert(Takeover {
+                    at: now,
+                    by: key.0,
+                    place: *place,
+                });
+            }
+        }
+        confirmed.confirmed_at = now;
+        self.tenures.insert(key, confirmed);
+    }
+
+    fn check_valid(
+        &self,
+        key: (usize, u32),
+        sent: SimTime,
+        checker: &'static str,
+        guarantee: &'static str,
+    ) -> Result<(), Violation> {
+        let takeover = self.tenures.get(&key).and_then(|tenure| tenure.superseded);
+        let Some(Takeover { at, by, place }) = takeover.filter(|takeover| takeover.at < sent)
+        else {
+            return Ok(());
+        };
+        let seen = format!(
+            "client {by} was confirmed as owner of place {} at {at} while client {} held it, whose request of {sent} succeeded",
+            place.0, key.0
+        );
+        Err(Violation {
+            checker,
+            guarantee,
+            seen,
+        })
+    }
+
+    pub(super) fn check_stable(&self, ghost: &Ghost, now: SimTime) -> Result<(), Violation> {
+        let Some(reason) = self.instability(ghost, now) else {
+            return Ok(());
+        };
+        Err(Violation {
+            checker: "GroupStable",
+            guarantee: "once the faults are over, all members join, each partition gets one owner, and rebalances stop",
+            seen: format!("{reason}; last error {:?}", self.last_error),
+        })
+    }
+
+    fn instability(&self, ghost: &Ghost, now: SimTime) -> Option<String> {
+        for (client, heartbeats) in &self.clients {
+            let mut tenures = self.tenures.range((*client, 0)..=(*client, u32::MAX));
+            if !tenures.any(|(_, tenure)| {
+                !heartbeats || tenure.confirmed_at.plus_millis(QUIET_MS / 2) > now
+            }) {
+                return Some(format!("client {client} is not a confirmed member"));
+            }
+        }
+        let is_polled = self.clients.values().any(|heartbeats| *heartbeats);
+        if is_polled && self.served_at.plus_millis(QUIET_MS) < now {
+            return Some(format!(
+                "no OffsetFetch has succeeded since {}",
+                self.served_at
+            ));
+        }
+        for place in ghost.places().of_clients() {
+            let owners = self
+                .tenures
+                .values()
+                .filter(|tenure| tenure.owns.contains_key(&place))
+                .count();
+            if owners != 1 {
+                return Some(format!(
+                    "{} has {owners} owners",
+                    ghost.places().partition(place)
+                ));
+            }
+        }
+        let is_quiet = self.changed_at.max(ghost.phase().1).plus_millis(QUIET_MS) <= now;
+        (!is_quiet).then(|| format!("an assignment changed at {}", self.changed_at))
+    }
+}
+
+/// Longer than a session timeout, so that dead members are gone.
+const QUIET_MS: u64 = 4_000;

@@ -1,0 +1,279 @@
+//! Each checker rejects a bad history and accepts its nearest good one.
+
+use super::*;
+use crate::{
+    batch::ValueId,
+    checker::{Phase, Seen, bench},
+    ghost::Promise,
+    history::{Acked, Acks, Note, Outcome, Places, Values, WriteId},
+};
+
+const P: Place = Place(0);
+
+struct History {
+    ghost: Ghost,
+    checkers: ApplicationCheckers,
+    findings: Findings,
+    now: SimTime,
+}
+
+impl History {
+    fn new(groups: usize, offsets_expire: bool) -> Self {
+        Self {
+            ghost: Ghost::new(
+                Places::new(vec![bench::partition()]),
+                &[Promise::single(true)],
+            ),
+            checkers: ApplicationCheckers::new(vec![("g".to_owned(), P); groups], offsets_expire),
+            findings: Findings::default(),
+            now: SimTime::START,
+        }
+    }
+
+    fn step(&mut self, act: impl FnOnce(&mut ApplicationCheckers, &mut Context<'_>)) {
+        let moment = Moment {
+            at: self.now,
+            step: 0,
+        };
+        act(
+            &mut self.checkers,
+            &mut Context {
+                ghost: &self.ghost,
+                moment,
+                findings: &mut self.findings,
+            },
+        );
+        self.now = self.now.plus_millis(1);
+    }
+
+    fn observe(&mut self, client: usize, observation: Observation) {
+        self.step(|checkers, context| checkers.observe(context, client, &observation, None));
+    }
+
+    fn member(&mut self, client: usize, observation: GroupObservation) {
+        self.observe(client, Observation::Group(0, observation));
+    }
+
+    fn instant(&self) -> Instant {
+        Instant::from_nanos(self.now.as_nanos())
+    }
+
+    fn join(&mut self, client: usize) {
+        self.member(client, GroupObservation::Subscribed { heartbeats: true });
+        self.member(
+            client,
+            GroupObservation::Owns {
+                tenure: 0,
+                places: [P].into(),
+            },
+        );
+        self.heartbeat(client, self.instant());
+    }
+
+    fn heartbeat(&mut self, client: usize, sent: Instant) {
+        self.member(client, GroupObservation::Confirmed { tenure: 0, sent });
+    }
+
+    fn send_commit(&mut self, offset: i64) -> Instant {
+        let sent = self.instant();
+        self.member(
+            0,
+            GroupObservation::Committing {
+                offsets: [(P, offset)].into(),
+                once: true,
+            },
+        );
+        sent
+    }
+
+    fn commit(&mut self, offset: i64) {
+        let sent = self.send_commit(offset);
+        self.member(
+            0,
+            GroupObservation::Committed {
+                tenure: 0,
+                sent,
+                offsets: [(P, offset)].into(),
+            },
+        );
+    }
+
+    fn fetch(&mut self, offset: i64) {
+        self.member(
+            0,
+            GroupObservation::Fetched {
+                sent: self.instant(),
+                offsets: [(P, offset)].into(),
+            },
+        );
+    }
+
+    /// The values 0 to 9 are acknowledged, and the drain reads `values`.
+    fn drain(&mut self, values: &[u64]) {
+        let (write, end) = (WriteId(0), i64::try_from(values.len()).unwrap());
+        self.ghost.see(self.now, &Seen::Phase(Phase::Drain));
+        for note in &[
+            Note::Invoked {
+                write,
+                place: P,
+                acks: Acks::All,
+                values: Values {
+                    first: ValueId(0),
+                    count: 10,
+                },
+                timestamp: 0,
+            },
+            Note::Answered {
+                write,
+                outcome: Outcome::Ok(Acked {
+                    base: 0,
+                    append_time: -1,
+                    log_start: 0,
+                }),
+            },
+            Note::Polled {
+                place: P,
+                from: 0,
+                records: bench::records(0, values),
+                high_watermark: end,
+                log_start: 0,
+                asked: 0,
+            },
+            Note::Drained {
+                place: P,
+                start: 0,
+                end,
+            },
+        ] {
+            self.ghost.see(
+                self.now,
+                &Seen::Note {
+                    client: 0,
+                    note,
+                    cause: None,
+                },
+            );
+        }
+    }
+
+    fn failed(&mut self) -> Option<&'static str> {
+        self.findings.failed.pop().map(|finding| finding.checker)
+    }
+
+    fn judge(&mut self) -> Option<&'static str> {
+        self.step(|checkers, context| checkers.judge(context));
+        self.failed()
+    }
+}
+
+#[test]
+fn idempotent_records_are_stored_once_and_in_order() {
+    for (log, expected) in [
+        ([1, 2, 3], None),
+        ([1, 2, 2], Some("duplicate")),
+        ([1, 3, 2], Some("nonmonotonic-send")),
+    ] {
+        let mut history = History::new(0, false);
+        history.observe(0, Observation::Idempotent { producer: 0 });
+        history.drain(&log);
+        assert_eq!(history.judge(), expected);
+    }
+}
+
+#[test]
+fn reissued_id_and_forgotten_sequence_are_rejected() {
+    let mut history = History::new(0, false);
+    for (id, expected) in [(1, None), (2, None), (1, Some("PidUnique"))] {
+        history.observe(0, Observation::ProducerId { id });
+        assert_eq!(history.failed(), expected);
+    }
+    history.observe(
+        0,
+        Observation::OutOfOrder {
+            place: P,
+            previous: Some(3),
+        },
+    );
+    assert_eq!(history.failed(), Some("ProducerState"));
+}
+
+#[test]
+fn superseded_member_may_only_receive_late_responses() {
+    let mut history = History::new(1, false);
+    history.join(0);
+    let before = history.instant();
+    history.join(1);
+    history.heartbeat(0, before);
+    assert_eq!(history.failed(), None);
+    history.commit(5);
+    assert_eq!(history.failed(), Some("CommitFenced"));
+    history.heartbeat(0, history.instant());
+    assert_eq!(history.failed(), Some("GroupExclusive"));
+}
+
+#[test]
+fn fetched_offset_is_the_last_acknowledged_or_an_unresolved_one() {
+    let mut history = History::new(1, false);
+    history.send_commit(1);
+    history.commit(2);
+    history.commit(3);
+    let sent = history.send_commit(4);
+    history.member(0, GroupObservation::CommitRejected { sent });
+    for offset in -1..=5 {
+        history.fetch(offset);
+        assert_eq!(
+            history.failed().is_none(),
+            offset == 1 || offset == 3,
+            "{offset}"
+        );
+    }
+}
+
+#[test]
+fn offsets_expire_only_without_a_member() {
+    for (confirmed, expected) in [(0, Some("OffsetDurable")), (1, None)] {
+        let mut history = History::new(1, true);
+        history.join(0);
+        history.commit(2);
+        history.fetch(-1);
+        history.heartbeat(confirmed, history.instant());
+        assert_eq!(history.failed(), expected);
+    }
+}
+
+#[test]
+fn records_may_be_repeated_but_not_skipped() {
+    let mut history = History::new(1, false);
+    for (from, to, expected) in [
+        (0, 5, None),
+        (2, 3, None),
+        (5, 6, None),
+        (7, 8, Some("consume-skip")),
+    ] {
+        history.member(0, GroupObservation::Consumed { place: P, from, to });
+        assert_eq!(history.failed(), expected);
+    }
+}
+
+#[test]
+fn group_must_be_quiet_confirmed_and_caught_up() {
+    let mut history = History::new(1, false);
+    history.drain(&[1, 2]);
+    history.join(0);
+    assert_eq!(history.judge(), Some("GroupStable"));
+    history.now = history.now.plus_millis(5_000);
+    assert_eq!(history.judge(), Some("GroupStable"));
+    history.heartbeat(0, history.instant());
+    assert_eq!(history.judge(), Some("GroupStable"));
+    history.fetch(-1);
+    assert_eq!(history.judge(), Some("unseen"));
+    history.member(
+        0,
+        GroupObservation::Consumed {
+            place: P,
+            from: 0,
+            to: 2,
+        },
+    );
+    assert_eq!(history.judge(), None);
+}

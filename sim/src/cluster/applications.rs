@@ -1,0 +1,75 @@
+//! Applications in the cluster: their observations, and the faults of group members.
+
+use std::collections::BTreeMap;
+
+use super::{Cluster, client_side::Machine, inject::Effect};
+use crate::{
+    application::{Application, Observation},
+    checker::Cause,
+    client::ClientInput,
+    group::MemberFault,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Applications {
+    /// The clients that are group members.
+    members: Vec<usize>,
+    activity: BTreeMap<&'static str, u64>,
+}
+
+impl Cluster {
+    pub(crate) fn add_application(&mut self, application: Box<dyn Application>) {
+        self.add_machine(Machine::Application(application));
+    }
+
+    pub(crate) fn add_member(&mut self, member: Box<dyn Application>) {
+        self.applications.members.push(self.visitors.len());
+        self.add_application(member);
+    }
+
+    pub(crate) const fn activity(&self) -> &BTreeMap<&'static str, u64> {
+        &self.applications.activity
+    }
+
+    pub(super) fn strike_member(&mut self, member: usize, fault: MemberFault) -> Effect {
+        let members = &self.applications.members;
+        let Some(client) = member
+            .checked_rem(members.len())
+            .map(|index| members[index])
+        else {
+            return Effect::None;
+        };
+        let visitor = &mut self.visitors[client];
+        let Machine::Application(application) = &mut visitor.machine else {
+            unreachable!("a member is an application");
+        };
+        if !application.inject(visitor.clock.read(self.engine.now()), fault) {
+            return Effect::None;
+        }
+        self.tell(client, ClientInput::Timeout);
+        Effect::Now
+    }
+
+    pub(super) fn collect_observations(&mut self, client: usize) {
+        let moment = self.moment();
+        let visitor = &mut self.visitors[client];
+        let Machine::Application(application) = &mut visitor.machine else {
+            return;
+        };
+        let cause = visitor.cause.map(|(node, stamp)| Cause {
+            node,
+            left: stamp.at,
+            step: stamp.step,
+            disk: &self.hosts[node].device.disk,
+        });
+        for observation in application.take_observations() {
+            if let Observation::Activity(name) = observation {
+                *self.applications.activity.entry(name).or_default() += 1;
+            } else {
+                self.jury
+                    .observe(moment, client, &observation, cause.as_ref());
+                self.trace.push_observation(moment, client, observation);
+            }
+        }
+    }
+}

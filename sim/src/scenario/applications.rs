@@ -1,0 +1,147 @@
+//! The idempotent producers and consumer groups of a scenario.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::client::Address;
+
+use super::{CLIENT_PORT, Producers, Rule, Scenario, host_name};
+use crate::{
+    checker::ApplicationCheckers,
+    group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_RETENTION, OFFSETS_TOPIC},
+    history::{Acks, Place},
+    plan::Aim,
+    workload::TopicPlan,
+};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Applications {
+    pub(crate) idempotent: Vec<Producers>,
+    pub(crate) shipped_producers: usize,
+    pub(crate) groups: Vec<Group>,
+    offsets_rule: Option<Rule>,
+}
+
+impl Applications {
+    const fn has_producers(&self) -> bool {
+        !self.idempotent.is_empty() || self.shipped_producers > 0
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        !self.has_producers() && self.groups.is_empty()
+    }
+
+    /// Returns the broker properties that apply unless the scenario sets them.
+    pub(super) fn properties(&self) -> BTreeMap<String, String> {
+        let groups = group::PROPERTIES.iter().filter(|_| !self.groups.is_empty());
+        // Clock faults exceed the default of a day, and an expired producer has no guarantee.
+        let producers = self
+            .has_producers()
+            .then_some(("producer.id.expiration.ms", i32::MAX.unsigned_abs()));
+        groups
+            .copied()
+            .chain(producers)
+            .map(|(name, value)| (name.to_owned(), value.to_string()))
+            .collect()
+    }
+}
+
+impl Scenario {
+    /// Adds idempotent producers that write to all partitions. `in_flight` counts per partition and is capped at five.
+    ///
+    /// Idempotent producers and groups cannot be combined with [`Fault::Recreate`](crate::plan::Fault::Recreate).
+    ///
+    /// # Panics
+    ///
+    /// Panics unless they use `acks=all` and retry, as Kafka requires.
+    #[must_use]
+    pub fn idempotent_producers(mut self, producers: Producers) -> Self {
+        assert!(
+            producers.acks == Acks::All && producers.retries,
+            "idempotence requires acks=all and retries"
+        );
+        self.applications.idempotent.push(producers);
+        self
+    }
+
+    /// Adds instances of Seedlog's own producer, with idempotence.
+    #[must_use]
+    pub const fn shipped_producers(mut self, count: usize) -> Self {
+        self.applications.shipped_producers += count;
+        self
+    }
+
+    /// Adds a consumer group. The scenario gets a `__consumer_offsets` of two partitions and short group timeouts.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the group has no members, or its id is taken.
+    #[must_use]
+    pub fn group(mut self, group: Group) -> Self {
+        let groups = &mut self.applications.groups;
+        assert!(
+            !group.members.is_empty(),
+            "group {} has no members",
+            group.id
+        );
+        assert!(
+            groups.iter().all(|other| other.id != group.id),
+            "group {} is added twice",
+            group.id
+        );
+        groups.push(group);
+        self
+    }
+
+    /// Sets the flush policy of `__consumer_offsets`; the default is durable.
+    #[must_use]
+    pub const fn offsets_rule(mut self, rule: Rule) -> Self {
+        self.applications.offsets_rule = Some(rule);
+        self
+    }
+
+    /// Aims a fault at a group's coordinator. Call it after the last topic is added.
+    #[must_use]
+    pub fn coordinator(&self, group: &str) -> Aim {
+        Aim::Leader {
+            place: self.offsets_place(group).0,
+        }
+    }
+
+    fn offsets_place(&self, group: &str) -> Place {
+        Place(self.targets().len() + group::offsets_partition(group))
+    }
+
+    /// Returns the topics to create. The offsets topic is last, and the reference model tracks it like any other.
+    pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, Rule)> {
+        if self.applications.groups.is_empty() {
+            return self.topics.clone();
+        }
+        let factor = u8::try_from(self.brokers).unwrap_or(u8::MAX).min(3);
+        let rule = self.applications.offsets_rule.unwrap_or(Rule::Durable);
+        self.clone()
+            .topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS.into(), rule)
+            .replication(factor, factor.min(2))
+            .config("retention.ms", "-1")
+            .config("internal.segment.bytes", "8192")
+            .topics
+    }
+
+    pub(crate) fn application_checkers(&self) -> ApplicationCheckers {
+        let groups = self
+            .applications
+            .groups
+            .iter()
+            .map(|group| (group.id.clone(), self.offsets_place(&group.id)));
+        let mut properties = self.own_properties.values().chain([&self.properties]);
+        ApplicationCheckers::new(
+            groups.collect(),
+            properties.any(|properties| properties.contains_key(OFFSETS_RETENTION)),
+        )
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<Address> {
+        (0..self.nodes())
+            .map(|node| Address::new(&host_name(node), CLIENT_PORT))
+            .collect()
+    }
+}
