@@ -159,16 +159,20 @@ impl Cluster {
             described: None,
             fetch_round_nanos: catching_up::round_nanos(surroundings),
         };
-        for node in 0..cluster.hosts.len() {
-            let id = cluster.hosts[node].seat.id;
-            let mut others = cluster.hosts[..node].iter();
-            cluster.hosts[node].is_double = others.any(|other| other.seat.id == id);
-            if !cluster.hosts[node].seat.is_late {
-                cluster.hosts[node].is_absent = false;
-                cluster.return_after(node, 0);
+        cluster.start_nodes();
+        cluster
+    }
+
+    fn start_nodes(&mut self) {
+        for node in 0..self.hosts.len() {
+            let id = self.hosts[node].seat.id;
+            let mut others = self.hosts[..node].iter();
+            self.hosts[node].is_double = others.any(|other| other.seat.id == id);
+            if !self.hosts[node].seat.is_late {
+                self.hosts[node].is_absent = false;
+                self.return_after(node, 0);
             }
         }
-        cluster
     }
 
     /// Keeps the digest after each event, to compare two runs.
