@@ -52,9 +52,16 @@ impl Capsule {
         let planted = self.bug.map_or(PlantedSet::NONE, PlantedSet::only);
         let mut faults = self.plan.faults.iter();
         let scenario = if faults.any(|fault| matches!(fault.what, Fault::Member { .. })) {
-            self.family.scenario(self.seed, planted)
+            seedlog_sim::nemesis::with_applications(
+                self.family.plain_scenario(self.seed, planted),
+                self.seed,
+            )
         } else {
             self.family.plain_scenario(self.seed, planted)
+        };
+        let scenario = match self.plan.audits().next() {
+            Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
+            None => scenario,
         };
         let scenario = scenario.plan(self.plan.clone());
         match self.lasting_ms {

@@ -4,6 +4,7 @@
 //! promise and the rule it rests on. Each runs over a fixed list of seeds, so that every run of `cargo test` is the same.
 
 pub mod capsule;
+mod coverage;
 pub mod drill;
 pub mod seeds;
 pub mod shrink;

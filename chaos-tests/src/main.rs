@@ -235,6 +235,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     println!("{sweep}");
     let mut missing = sweep.missing(&family.kinds());
     missing.extend(sweep.missing_activities());
+    missing.extend(sweep.never_ran(family));
     for kind in &missing {
         println!("never took effect: {kind}");
     }

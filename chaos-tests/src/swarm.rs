@@ -55,7 +55,11 @@ impl Family {
     /// Draws the scenario of a seed.
     #[must_use]
     pub fn scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
-        nemesis::with_applications(self.plain_scenario(seed, planted), seed)
+        let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
+        if std::env::var_os("SEEDLOG_AUDITS").is_none() {
+            return scenario;
+        }
+        nemesis::with_audits(scenario, seed)
     }
 
     /// Draws the scenario of a seed without idempotent producers and groups.

@@ -13,8 +13,11 @@ use std::{
 
 use seedlog_sim::{
     cluster::{CONSEQUENCES, FaultTally},
+    plan::Audit,
     report::{ACTIVITIES, Report},
 };
+
+use crate::{coverage, swarm::Family};
 
 /// A run is idle below so much simulated time, so many acknowledged writes or so many effective faults: it proves little.
 pub const BUSY: Busy = Busy {
@@ -169,6 +172,15 @@ impl Sweep {
             .collect()
     }
 
+    /// Returns the served APIs, timer-driven jobs and audits that no counted run had.
+    #[must_use]
+    pub fn never_ran(&self, family: Family) -> Vec<&'static str> {
+        let mut names = coverage::required(family);
+        names.extend(Audit::ALL.iter().map(|audit| audit.name()));
+        names.retain(|name| !self.events.contains_key(name) && !self.activity.contains_key(name));
+        names
+    }
+
     /// Returns in how many of the runs that count a leader changed while writes were under way.
     #[must_use]
     pub const fn moved(&self) -> usize {
@@ -227,9 +239,13 @@ impl fmt::Display for Sweep {
                 tally.fired, tally.effective, tally.refused
             )?;
         }
-        write!(f, "brokers said:")?;
-        for (name, count) in &self.events {
-            write!(f, " {name} {count}")?;
+        for (title, is_api) in [("brokers said:", false), ("\nrequests:", true)] {
+            f.write_str(title)?;
+            for (name, count) in &self.events {
+                if name.starts_with(char::is_uppercase) == is_api {
+                    write!(f, " {name} {count}")?;
+                }
+            }
         }
         write!(f, "\napplications, in {} runs:", self.with_applications)?;
         for (name, count) in &self.activity {

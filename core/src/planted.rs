@@ -117,11 +117,31 @@ pub enum Planted {
     B63,
     /// A partition forgets the coordinator epoch, and accepts a deposed coordinator's marker.
     B65,
+    /// Retention deletes every committed segment, whatever its age.
+    B101,
+    /// A log with several intact segments reports corruption when it opens.
+    B102,
+    /// Recovery moves the log start past the first segment.
+    B103,
+    /// A replica that is rebuilt on an empty disk counts records before their fsync.
+    B104,
+    /// A Produce request is overtaken by the next one on its connection.
+    B105,
+    /// The high watermark stands still for 20 seconds although the ISR is healthy.
+    B106,
+    /// DeleteRecords deletes one record more than requested.
+    B107,
+    /// A lookup by time skips the records with exactly that timestamp.
+    B108,
+    /// A consumer's fetch session misses a move of the high watermark.
+    B109,
+    /// The retention timer does nothing.
+    B110,
 }
 
 impl Planted {
     /// All bugs that can be planted.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 65] = [
         Self::B01,
         Self::B03,
         Self::B04,
@@ -177,6 +197,16 @@ impl Planted {
         Self::B61,
         Self::B63,
         Self::B65,
+        Self::B101,
+        Self::B102,
+        Self::B103,
+        Self::B104,
+        Self::B105,
+        Self::B106,
+        Self::B107,
+        Self::B108,
+        Self::B109,
+        Self::B110,
     ];
 
     /// Returns the catalogue id.
@@ -238,6 +268,16 @@ impl Planted {
             Self::B61 => "B61",
             Self::B63 => "B63",
             Self::B65 => "B65",
+            Self::B101 => "B101",
+            Self::B102 => "B102",
+            Self::B103 => "B103",
+            Self::B104 => "B104",
+            Self::B105 => "B105",
+            Self::B106 => "B106",
+            Self::B107 => "B107",
+            Self::B108 => "B108",
+            Self::B109 => "B109",
+            Self::B110 => "B110",
         }
     }
 }

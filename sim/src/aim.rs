@@ -53,6 +53,7 @@ impl Fault {
             | Self::Ordered { .. }
             | Self::Recreate { .. }
             | Self::Member { .. }
+            | Self::Audit { .. }
             | Self::Lull { .. } => {}
         }
         self

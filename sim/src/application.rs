@@ -31,6 +31,8 @@ pub(crate) const NO_OFFSET: i64 = -1;
 pub(crate) enum Observation {
     /// One of [`ACTIVITIES`](crate::report::ACTIVITIES) happened.
     Activity(&'static str),
+    /// An audit saw a wrong result.
+    Mismatch(crate::audit::Mismatch),
     /// The values of this producer (their upper 32 bits) are written idempotently, in ascending order.
     Idempotent { producer: u64 },
     /// InitProducerId returned an id.

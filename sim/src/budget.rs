@@ -73,6 +73,7 @@ impl Budget {
             | Fault::Ordered { .. }
             | Fault::Recreate { .. }
             | Fault::Member { .. }
+            | Fault::Audit { .. }
             | Fault::Lull { .. } => true,
         }
     }

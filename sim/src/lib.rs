@@ -26,6 +26,7 @@
 
 mod aim;
 mod application;
+mod audit;
 pub mod batch;
 pub mod broker;
 pub mod budget;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::{
     aim::Aim,
+    audit::Audit,
     glob::Glob,
     order::Order,
     trigger::{Decisive, Moment, OpKind, Trigger},
@@ -172,6 +173,13 @@ pub enum Fault {
         member: usize,
         /// How it fails.
         fault: MemberFault,
+    },
+    /// A client uses an API and checks its results. This never counts as an effective fault.
+    Audit {
+        /// The script.
+        audit: Audit,
+        /// The index of the partition that it uses, if any, modulo their number.
+        place: usize,
     },
 }
 
@@ -349,6 +357,7 @@ impl Fault {
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
+            Self::Audit { .. } => "audit",
             Self::Member { fault, .. } => fault.kind(),
         }
     }
@@ -364,6 +373,7 @@ impl Fault {
             | Self::Ordered { .. }
             | Self::Recreate { .. }
             | Self::Member { .. }
+            | Self::Audit { .. }
             | Self::Lull { .. } => None,
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }
@@ -381,6 +391,14 @@ impl Fault {
 }
 
 impl Plan {
+    /// Returns the audits of the plan, each with its partition index.
+    pub fn audits(&self) -> impl Iterator<Item = (Audit, usize)> {
+        self.faults.iter().filter_map(|fault| match fault.what {
+            Fault::Audit { audit, place } => Some((audit, place)),
+            _ => None,
+        })
+    }
+
     /// Returns whether a topic is created anew.
     #[must_use]
     pub fn recreates(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The phases of a run: set up, safety, heal and settle, drain, judge.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use crate::{
     checker::{self, Findings, Jury, Moment, Phase, Verdict},
@@ -92,7 +92,23 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
             );
         }
     }
+    if ready && extra.failed.is_empty() {
+        audit(&mut cluster, scenario);
+    }
     close(scenario, seed, cluster, extra, watch)
+}
+
+/// Repeats each kind of audit in the plan. It follows the judgement, because an audit may delete records.
+fn audit(cluster: &mut Cluster, scenario: &Scenario) {
+    if failed(cluster) || !cluster.jury().ghost().is_whole() {
+        return;
+    }
+    let audits: BTreeMap<_, _> = scenario.plan.audits().collect();
+    for (audit, place) in audits {
+        cluster.audit(audit, place, true);
+        let limit = cluster.now().plus_millis(scenario.drain_ms);
+        cluster.run(limit, Cluster::all_idle);
+    }
 }
 
 /// Makes a cluster with its topics, in the safety phase, without clients.
@@ -109,9 +125,16 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
     let ghost =
-        Ghost::new(scenario.places(), &scenario.promises()).of_nodes(nodes, scenario.brokers);
+        Ghost::new(scenario.places(), &scenario.promises()).of_nodes(nodes, scenario.voters());
     let checkers = if watch.checkers {
-        checker::all()
+        let mut all = checker::all();
+        if scenario.plan.audits().next().is_none() {
+            all.retain(|checker| {
+                !["LogStart", "Exemptions", "PipelineOrder", "BoundedProgress"]
+                    .contains(&checker.name())
+            });
+        }
+        all
     } else {
         Vec::new()
     };

@@ -7,6 +7,7 @@ use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     controller::decide::is_internal_topic,
     ids::Offset,
+    planted::Planted,
     protocol::{
         ErrorCode,
         messages::{
@@ -176,6 +177,7 @@ fn check(
     if offset < 0 || offset > high_watermark {
         return Err(ErrorCode::OffsetOutOfRange);
     }
+    let offset = high_watermark.min(offset + i64::from(services.planted.has(Planted::B107)));
     let low = low_watermark(services, partition);
     Ok(Wanted { slot, offset, low })
 }
@@ -217,9 +219,8 @@ fn conclude(
     place: Place,
     result: Result<Offset, ErrorCode>,
 ) {
-    let Some(pending) = frontend.deletes.pending.get_mut(&place.request) else {
-        return;
-    };
+    let pending = frontend.deletes.pending.get_mut(&place.request);
+    let pending = pending.expect("a request with a waiting partition is pending");
     if let Some(answer) = pending.answer(place) {
         match result {
             Ok(low) => answer.low_watermark = low,
@@ -240,9 +241,8 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
         if deadline > services.now.instant {
             break;
         }
-        let Some(mut late) = frontend.deletes.take(id) else {
-            continue;
-        };
+        let late = frontend.deletes.take(id);
+        let mut late = late.expect("a request with a deadline is pending");
         frontend.deletes.by_slot.retain(|_, waiting| {
             waiting.retain(|(_, place)| {
                 let is_late = place.request == id;

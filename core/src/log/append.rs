@@ -149,9 +149,8 @@ impl Log {
     ) {
         let interval = self.config.index_interval_bytes;
         let segment = &mut self.segments[at];
-        let Some(file) = segment.log.id else {
-            return;
-        };
+        let file = segment.log.id.expect("the active segment is open");
+        assert!(facts.base >= self.end, "a batch overlaps the log");
         let position = segment.size;
         if self.kept.is_wanted() {
             let span = (facts.base, facts.next());
@@ -173,9 +172,9 @@ impl Log {
             segment.first_timestamp = Some(facts.max_timestamp);
         }
         let base = segment.base;
-        let Some(index) = segment.memory_mut() else {
-            return;
-        };
+        let index = segment
+            .memory_mut()
+            .expect("the active segment's indexes are in memory");
         let mark = index.mark();
         index.on_batch(
             NewBatch {
@@ -337,6 +336,7 @@ impl Log {
             && write.is_done
         {
             self.in_flight.pop_front();
+            assert!(write.next <= self.end, "a write completes past the log end");
             self.written_end = write.next;
             if let Some(segment) = self.segment_at(write.segment) {
                 segment.written = write.position.saturating_add(write.size);

@@ -7,6 +7,7 @@ use crate::{
     batch::{Records, TimestampOffset, first_at_or_after, max_timestamp},
     event::OfflineReason,
     ids::{Epoch, Offset},
+    planted::Planted,
     storage::{FileOp, StorageFault},
 };
 
@@ -96,6 +97,9 @@ impl Log {
             }
             LookupTarget::Latest => return edge(self.end, self.epochs.latest()),
             LookupTarget::MaxTimestamp => Target::Max,
+            LookupTarget::Timestamp(time) if cx.planted.has(Planted::B108) => {
+                Target::Time(time + 1)
+            }
             LookupTarget::Timestamp(time) => Target::Time(time),
         };
         let Some(first) = self.segments.first() else {

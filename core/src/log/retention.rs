@@ -10,6 +10,7 @@ use crate::{
     batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
     ids::Offset,
+    planted::Planted,
     storage::StorageFault,
     time::Timestamp,
 };
@@ -69,7 +70,7 @@ impl Log {
             return;
         };
         self.delete_below_start(cx);
-        if !self.config.delete {
+        if !self.config.delete || cx.planted.has(Planted::B110) {
             return;
         }
         self.retire_by_size(cx, run);
@@ -145,7 +146,7 @@ impl Log {
                     timestamp: newest,
                 }));
             }
-            if now.saturating_sub(newest) <= retention {
+            if now.saturating_sub(newest) <= retention && !cx.planted.has(Planted::B101) {
                 break;
             }
             count += 1;

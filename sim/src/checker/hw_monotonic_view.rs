@@ -66,7 +66,22 @@ impl Checker for HwMonotonicView {
 impl HwMonotonicView {
     fn node(&mut self, ghost: &Ghost, node: usize, change: &NodeChange<'_>, at: SimTime) {
         match change {
-            NodeChange::LostPower { .. } => self.forgive(ghost, node, at, at),
+            NodeChange::LostPower { .. } | NodeChange::Wiped => self.forgive(ghost, node, at, at),
+            NodeChange::Damaged(_) => {
+                for place in ghost
+                    .places()
+                    .all()
+                    .filter(|place| ghost.is_damaged(*place))
+                {
+                    self.told.insert(
+                        place,
+                        Told {
+                            since: at,
+                            ..Told::default()
+                        },
+                    );
+                }
+            }
             NodeChange::LostDirty { .. } => {
                 self.reverted.entry(node).or_insert(at);
                 self.forgive(ghost, node, at, at);

@@ -45,6 +45,19 @@ fn waits(ghost: &Ghost, place: Place, offset: i64) -> bool {
         && ghost.copies(place).values().any(has)
 }
 
+/// Whether a fault that outlasts the run kept the drain from a record. A replicated one must still be on a disk.
+fn is_unreadable(ghost: &Ghost, write: &Write, offset: i64) -> bool {
+    let place = write.place;
+    let is_replicated = write.acks == Acks::All && ghost.promise(place).copies > 1;
+    ghost.drained_bounds(place).is_none()
+        && (!ghost.can_go_on(place) || ghost.is_offline(place))
+        && (!is_replicated
+            || ghost
+                .copies(place)
+                .values()
+                .any(|copy| copy.safe.written > offset))
+}
+
 /// Looks for all values of an acknowledged write in the drain; says which are missing without an excuse.
 pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
@@ -62,7 +75,7 @@ pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verd
         }
         match ghost.excuse_of(write, offset) {
             Some(Excuse::Unsynced) => verdict.allow("unsynced record lost by power loss"),
-            Some(Excuse::Trimmed) => {}
+            Some(Excuse::Trimmed) => verdict.allow("record deleted by retention or DeleteRecords"),
             Some(Excuse::Damaged) => verdict.allow("record of a damaged partition"),
             Some(Excuse::PastMark) => verdict.allow(past_mark(ghost, place)),
             Some(Excuse::Beyond) => verdict.allow("record on a disk that broke every promise"),
@@ -72,6 +85,9 @@ pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verd
             Some(Excuse::Unclean) => verdict.allow("record lost by an unclean election"),
             None if waits(ghost, place, offset) => {
                 verdict.allow("record that waits for a node that never comes back");
+            }
+            None if is_unreadable(ghost, write, offset) => {
+                verdict.allow("record of a partition that a lasting fault keeps unreadable");
             }
             None if ghost.drained_bounds(place).is_none() => {
                 verdict.unknown(

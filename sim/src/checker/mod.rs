@@ -1,7 +1,7 @@
 //! Checkers: what must hold, told by ghost state that the system under test never sees.
 //!
 //! Each streams over what happens and keeps its own small state; [`Ghost`] is what several of them share. An outcome is ok,
-//! failed, or unknown: where a run went beyond what was promised, a checker says so instead of guessing.
+//! failed, or unknown, which fails the run too. Exemptions are counted in [`Findings::allowed`].
 
 use std::{collections::BTreeMap, fmt};
 
@@ -27,6 +27,7 @@ mod alter_partition_clears;
 mod application;
 #[cfg(test)]
 mod bench;
+mod bounded_progress;
 mod comebacks;
 mod commit_durable;
 mod commit_rule;
@@ -35,6 +36,7 @@ mod converges;
 mod duplicate;
 mod election_safety;
 mod epoch_cache;
+mod exemptions;
 mod fit_members;
 mod hw_monotonic_view;
 mod hw_sound;
@@ -43,6 +45,7 @@ mod inconsistent_offsets;
 mod leader_completeness;
 mod linear_read;
 mod log_matching;
+mod log_start;
 mod loss_budget;
 mod lost_write;
 mod match_sound;
@@ -50,6 +53,7 @@ mod metadata_log;
 mod min_isr_commit;
 mod no_livelock;
 mod no_panic;
+mod pipeline_order;
 mod poll_order;
 mod produce_answered;
 mod quorum_completeness;
@@ -248,7 +252,7 @@ impl fmt::Display for Finding {
 pub struct Findings {
     /// Broken promises, in the order in which they were found.
     pub failed: Vec<Finding>,
-    /// Questions that the run left open.
+    /// Guarantees that could not be checked. Each is in `failed` too.
     pub unknown: Vec<Finding>,
     /// Things that the promises allow, by what they are.
     pub allowed: BTreeMap<&'static str, u64>,
@@ -278,10 +282,14 @@ impl<'a> Verdict<'a> {
         self.findings.failed.push(finding);
     }
 
-    /// Nothing can be said.
+    /// The guarantee could not be checked and no fault explains why. This fails the run.
     pub fn unknown(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
         let finding = self.finding(promised.into(), seen.into());
         if self.findings.unknown.len() < UNKNOWN_KEPT {
+            self.findings.failed.push(Finding {
+                seen: format!("unknown: {}", finding.seen),
+                ..finding.clone()
+            });
             self.findings.unknown.push(finding);
         }
     }
@@ -348,6 +356,10 @@ impl Jury {
         } else {
             &mut self.findings
         };
+        if let Observation::Mismatch(mismatch) = observation {
+            let verdict = &mut Verdict::new(mismatch.audit.name(), moment, findings);
+            return exemptions::judge_mismatch(&self.ghost, mismatch, verdict);
+        }
         let mut context = Context {
             ghost: &self.ghost,
             moment,
@@ -392,6 +404,10 @@ impl Jury {
         &self.findings
     }
 
+    pub(crate) const fn ghost_mut(&mut self) -> &mut Ghost {
+        &mut self.ghost
+    }
+
     /// Returns what they share.
     #[must_use]
     pub const fn ghost(&self) -> &Ghost {
@@ -414,6 +430,10 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<commit_durable::CommitDurable>::default(),
         Box::<hw_sound::HwSound>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
+        Box::new(log_start::LogStart),
+        Box::new(exemptions::Exemptions),
+        Box::<pipeline_order::PipelineOrder>::default(),
+        Box::<bounded_progress::BoundedProgress>::default(),
         Box::<epoch_cache::EpochCache>::default(),
         Box::<election_safety::ElectionSafety>::default(),
         Box::<vote_once::VoteOnce>::default(),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use super::{Cause, Checker, Phase, Seen, Verdict, linear_read::is_deposed};
 use crate::{
+    batch::SeenRecord,
     ghost::Ghost,
     history::{Note, Place},
     time::SimTime,
@@ -31,6 +32,8 @@ struct Polls {
     next: BTreeMap<(usize, Place), i64>,
     /// The highest log start that anybody was told.
     starts: BTreeMap<Place, i64>,
+    /// The last record that each reader got, and when it left the broker.
+    last: BTreeMap<(usize, Place), (SeenRecord, SimTime)>,
 }
 
 /// A reader went on elsewhere than where it stood.
@@ -105,7 +108,8 @@ impl Polls {
                 None
             }
             Note::Reset { place, at } => {
-                if is_right(ghost, *place, *at, cause.as_ref(), verdict) {
+                let last = self.last.remove(&(*client, *place));
+                if is_right(ghost, *place, (*at, last), cause.as_ref(), verdict) {
                     self.next.remove(&(*client, *place));
                 }
                 None
@@ -116,6 +120,10 @@ impl Polls {
                 records,
                 ..
             } => {
+                if let Some(record) = records.last() {
+                    let left = cause.map_or(verdict.at(), |cause| cause.left);
+                    self.last.insert((*client, *place), (*record, left));
+                }
                 let next = records.last().map_or(*from, |record| record.offset + 1);
                 let stood = self.next.insert((*client, *place), next)?;
                 let told = self.starts.get(place).copied().unwrap_or_default();
@@ -137,11 +145,24 @@ impl Polls {
 fn is_right(
     ghost: &Ghost,
     place: Place,
-    at: i64,
+    (at, last): (i64, Option<(SeenRecord, SimTime)>),
     cause: Option<&Cause<'_>>,
     verdict: &mut Verdict<'_>,
 ) -> bool {
-    let lost = ghost.lost_since(place, SimTime::START);
+    // A loss explains a reset only if it took the record before the position.
+    let is_lost = last.is_none_or(|(record, read)| {
+        ghost
+            .excuse_of_record(
+                place,
+                &SeenRecord {
+                    offset: at - 1,
+                    ..record
+                },
+                read,
+            )
+            .is_some()
+    });
+    let lost = ghost.lost_since(place, SimTime::START).filter(|_| is_lost);
     if at < ghost.start(place)
         || lost.is_some_and(|lost| lost < at)
         || ghost.is_damaged(place)

@@ -37,7 +37,8 @@ impl Checker for Rejoin {
                 state.words = None;
             }
             NodeChange::Damaged(done) => state.damaged |= !is_made_again(&done.path),
-            NodeChange::Wiped | NodeChange::Lied => state.damaged = true,
+            NodeChange::Wiped => state.damaged |= ghost.is_voter(*node),
+            NodeChange::Lied => state.damaged = true,
             NodeChange::GaveUp(words) => {
                 state.ready = false;
                 state.words = Some((*words).to_owned());
@@ -100,7 +101,7 @@ const STARTS_MAX: u32 = 3;
 
 /// Whether a start makes a file again from the log: its damage keeps no node from starting.
 fn is_made_again(path: &str) -> bool {
-    path.ends_with(".index") || path.ends_with(".timeindex")
+    path.ends_with(".index") || path.ends_with(".timeindex") || path.ends_with(".snapshot")
 }
 
 #[cfg(test)]

@@ -153,6 +153,8 @@ impl Cluster {
     }
 
     pub(super) fn inject(&mut self, fault: &Fault) -> Effect {
+        let health = &mut self.jury.ghost_mut().health;
+        health.see_fault(self.engine.now(), fault);
         match fault {
             Fault::Aimed { at, fault } => match self.aim(*at) {
                 Some(node) => {
@@ -205,6 +207,10 @@ impl Cluster {
             Fault::Ordered { order } => self.order(order),
             Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
             Fault::Member { member, fault } => self.strike_member(*member, *fault),
+            Fault::Audit { audit, place } => {
+                self.audit(*audit, *place, false);
+                Effect::Later
+            }
             Fault::Lull { for_ms } => self.rest(*for_ms),
             Fault::Jam { path, jam, for_ms } => {
                 let now = self.engine.now();

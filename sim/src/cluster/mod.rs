@@ -32,6 +32,7 @@ mod ordering;
 mod peer_side;
 mod standing;
 mod tally;
+mod taps;
 mod telling;
 mod waiting;
 
@@ -76,6 +77,7 @@ pub struct Cluster {
     /// How the topics of the scenario are made.
     topics: Vec<TopicPlan>,
     tally: Tally,
+    taps: taps::Taps,
     phase: Phase,
     sent_pending: BTreeSet<(usize, ConnectionId)>,
     /// Who said last that it leads a partition, and where its epoch began.
@@ -152,6 +154,7 @@ impl Cluster {
             plan: PlanRunner::default(),
             probe: Probe::default(),
             tally: Tally::default(),
+            taps: taps::Taps::default(),
             phase: Phase::SetUp,
             sent_pending: BTreeSet::new(),
             led_by: BTreeMap::new(),
@@ -165,6 +168,9 @@ impl Cluster {
 
     fn start_nodes(&mut self) {
         for node in 0..self.hosts.len() {
+            let health = &mut self.jury.ghost_mut().health;
+            health.round_nanos = self.fetch_round_nanos;
+            health.of_mut(node).properties = self.hosts[node].seat.config.properties.clone();
             let id = self.hosts[node].seat.id;
             let mut others = self.hosts[..node].iter();
             self.hosts[node].is_double = others.any(|other| other.seat.id == id);

@@ -48,6 +48,7 @@ impl Cluster {
         host.last_words = None;
         host.offline.clear();
         self.tally.starts += 1;
+        self.tap_start(node);
         self.node_changed(node, NodeChange::Started);
         match guard(|| release.start(&seat, identity, local)) {
             Ok(machine) => {
@@ -66,6 +67,8 @@ impl Cluster {
             host.backlog.push_back(input);
             return;
         }
+        self.tap_input(node, &input);
+        let host = &mut self.hosts[node];
         let effort = host.effort(now);
         let Some(machine) = host.machine.as_mut() else {
             return;
@@ -274,7 +277,10 @@ impl Cluster {
             let connection = ConnectionId(link.0);
             match parcel {
                 Parcel::Knock(listener) => self.knock(node, link, listener),
-                Parcel::Frame(bytes, _) => self.feed(node, Input::Frame { connection, bytes }),
+                Parcel::Frame(bytes, _) => {
+                    self.tap_request(&bytes);
+                    self.feed(node, Input::Frame { connection, bytes });
+                }
                 Parcel::Closed => self.feed(node, Input::Closed { connection }),
                 Parcel::Opened => {}
             }
@@ -482,6 +488,7 @@ impl Cluster {
     fn submit(&mut self, node: usize, op: StorageOp) {
         let now = self.engine.now();
         self.tally.storage_ops += 1;
+        self.tap_storage(node, &op.op);
         fold_op(&mut self.engine, node, &op);
         let strike = if self.plan.watches_storage(node) {
             let (kind, path) = self.hosts[node].device.describe(&op.op);
@@ -507,6 +514,7 @@ impl Cluster {
     }
 
     fn event(&mut self, node: usize, event: Event) {
+        self.tap_event(&event);
         *self.tally.events.entry(name_of(&event)).or_default() += 1;
         let host = &mut self.hosts[node];
         match &event {

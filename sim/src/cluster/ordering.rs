@@ -5,7 +5,9 @@ use crate::{
     client::ClientInput,
     history::Place,
     order::Order,
+    plan::Audit,
     random::Stream,
+    workload::AuditPlan,
     workload::{Errand, Recreation, Target, TopicPlan},
 };
 
@@ -34,6 +36,23 @@ impl Cluster {
         let recreation = Recreation::new((number, nodes), (topic, target), pause_ms, stream);
         self.add_client(Box::new(recreation));
         Effect::Later
+    }
+
+    /// Starts an audit of a partition.
+    pub(crate) fn audit(&mut self, audit: Audit, place: usize, must_complete: bool) {
+        if let Some((target, number, stream)) = self.employ(place) {
+            let nodes = self.hosts.len();
+            let voters = self.hosts[0].seat.config.voters.len();
+            let plan = AuditPlan {
+                audit,
+                number,
+                nodes,
+                voters,
+                target,
+                must_complete,
+            };
+            self.add_application(plan.start(stream));
+        }
     }
 
     /// Tells operators how the topics of the scenario are made.

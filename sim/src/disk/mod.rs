@@ -109,11 +109,11 @@ impl Disk {
     /// Reads a file's bytes as the page cache shows them.
     #[must_use]
     pub fn read_file(&self, path: &str) -> Option<&[u8]> {
-        let (_, id) = self
+        let (directory, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let id = *self
             .tree
-            .walk()
-            .into_iter()
-            .find(|(name, _)| name == path)?;
+            .folders(directory)
+            .find_map(|entries| entries.get(name))?;
         self.tree.file(id).map(|content| content.bytes())
     }
 

@@ -72,6 +72,33 @@ impl Ghost {
         others >= self.min_isr_now(place).1 && trusted.any(|node| !self.is_left_behind(node))
     }
 
+    pub(crate) fn has_lied(&self, node: usize) -> bool {
+        self.lied.contains(&node)
+    }
+
+    /// Whether a failed fsync took unsynced bytes from under the running process.
+    pub(crate) fn has_lost_dirty_pages(&self, node: usize) -> bool {
+        self.taken.contains_key(&node)
+    }
+
+    pub(crate) fn is_wiped_voter(&self, node: usize) -> bool {
+        self.voters > 1 && self.is_voter(node) && self.is_beyond(node) && !self.has_lied(node)
+    }
+
+    pub(crate) fn is_offline_on(&self, node: usize, place: Place) -> bool {
+        self.known[place.0].offline.contains(&node)
+    }
+
+    /// Whether no fault outlasts the heal.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.left_behind.is_empty()
+            && self.beyond.is_empty()
+            && self
+                .places
+                .all()
+                .all(|place| !self.is_damaged(place) && self.offline_copies(place) == 0)
+    }
+
     /// Returns how many nodes there are.
     #[must_use]
     pub const fn nodes(&self) -> usize {

@@ -16,6 +16,7 @@ impl Ghost {
         change: &NodeChange<'_>,
         disk: &Disk,
     ) {
+        self.health.see_change(at, node, change);
         if change.ends_process() {
             for place in self.places.all() {
                 let is_own = self.places.is_own(place, disk);
@@ -72,6 +73,10 @@ impl Ghost {
             }
             NodeChange::Ready => {
                 self.unclean.remove(&node);
+                // A wiped broker has registered again, so it is in no ISR and every check applies to it.
+                if !self.is_voter(node) && !self.has_lied(node) {
+                    self.beyond.remove(&node);
+                }
             }
             NodeChange::StopAsked => {}
         }
@@ -82,6 +87,37 @@ impl Ghost {
             for known in &mut self.known {
                 known.eligible.doubt(node);
             }
+        }
+    }
+
+    /// Ends the exemption of a corrupt log if recovery truncated the corruption. What that took becomes an ordinary loss.
+    pub(crate) fn see_repair(&mut self, node: usize, place: Place, disk: &Disk) {
+        let known = &mut self.known[place.0];
+        if !std::mem::take(&mut known.may_be_repaired) {
+            return;
+        }
+        let segments = disk.segments(&self.places.folder(place));
+        let is_intact = |id: &_| {
+            disk.batches(*id).last().map(|mark| mark.end)
+                == disk.content(*id).map(|(bytes, _)| bytes.len())
+        };
+        let mut batches = segments.iter().flat_map(|id| disk.batches(*id));
+        let end = batches.try_fold(known.start, |next, mark| {
+            (mark.base <= next).then_some(next.max(mark.last + 1))
+        });
+        if segments.iter().all(is_intact)
+            && end.is_some()
+            && end >= known.opened_past.get(&node).copied()
+        {
+            known.damaged.remove(&node);
+            for (at, from) in known.past_mark.clone() {
+                known.lose(at, node, (from, i64::MAX), true);
+            }
+            let directory = format!("{}/", self.places.folder(place));
+            self.health
+                .of_mut(node)
+                .corrupted
+                .retain(|path| !(path.starts_with(&directory) && path.ends_with(".log")));
         }
     }
 
@@ -111,6 +147,10 @@ impl Ghost {
         for place in self.places.all() {
             let known = &mut self.known[place.0];
             known.eligible.restart(node);
+            if !known.damaged.contains(&node) && !self.lied.contains(&node) {
+                known.offline.remove(&node);
+                known.losses.bound(node, known.deletion.end);
+            }
             if known.unseen.contains(&node) {
                 let mark = marks::synced(disk, &places::real(self.places.partition(place)));
                 known.mark.insert(node, mark);

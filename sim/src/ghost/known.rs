@@ -7,6 +7,7 @@ use seedlog_core::{config::OverrideMap, ids::Epoch};
 use super::{
     Ghost,
     copies::Copies,
+    deletion::Deletion,
     eligible::{Eligible, Ruling},
     promise::{Loss, Losses, Promise},
     settings::Settings,
@@ -38,16 +39,19 @@ pub(super) struct Known {
     pub(super) promise: Promise,
     pub(super) settings: Settings,
     pub(super) losses: Losses,
+    pub(super) deletion: Deletion,
     pub(super) copies: Copies,
     pub(super) eligible: Eligible,
     /// Unclean elections that operators asked for and that may still happen.
     pub(super) asked: u32,
     /// Leaders that were elected though they may miss records, by epoch.
     pub(super) unclean: BTreeMap<Epoch, UncleanElection>,
-    /// First offset, moved by rule.
+    /// The highest log start of any replica, as far as `deletion` allows it.
     pub(super) start: i64,
     /// Nodes on which bytes went bad.
     pub(super) damaged: BTreeSet<usize>,
+    /// The only replica reopened after corruption; its segments are checked at the next append.
+    pub(super) may_be_repaired: bool,
     /// Nodes on which bytes went bad since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
     /// The synced mark that the next opening of a log with such bytes finds, by node.
@@ -70,12 +74,14 @@ impl Known {
             promise,
             settings: Settings::new(promise),
             losses: Losses::default(),
+            deletion: Deletion::default(),
             copies: Copies::default(),
             eligible: Eligible::default(),
             asked: 0,
             unclean: BTreeMap::new(),
             start: 0,
             damaged: BTreeSet::new(),
+            may_be_repaired: false,
             unseen: BTreeSet::new(),
             mark: BTreeMap::new(),
             past_mark: Vec::new(),

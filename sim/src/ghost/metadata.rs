@@ -5,13 +5,13 @@ use seedlog_core::{
     batch::Records,
     config::OverrideMap,
     controller::{
-        image::{Change, MetadataImage, ResourceKind},
+        image::{Change, ConfigResource, MetadataImage, ResourceKind},
         records::Record,
     },
     ids::{Epoch, NodeId, TopicPartition, Uuid},
 };
 
-use super::{Ghost, InSync, eligible::InSyncSet};
+use super::{Ghost, InSync, deletion::Retention, eligible::InSyncSet};
 use crate::{batch::BatchHeader, disk::Disk, history::Place, time::SimTime};
 
 /// The folder of the metadata log.
@@ -67,6 +67,7 @@ enum Agreed {
     /// Replicas that left an in-sync set are not eligible any more.
     Forgotten(Vec<(Uuid, i32)>),
     Configs(Uuid, OverrideMap),
+    BrokerConfigs,
 }
 
 impl Metadata {
@@ -124,6 +125,7 @@ impl Metadata {
                 let configs = self.image.topic_configs(&resource.name).clone();
                 Some(Agreed::Configs(topic.id(), configs))
             }
+            Change::Config(_) => Some(Agreed::BrokerConfigs),
             _ => None,
         }
     }
@@ -147,6 +149,7 @@ impl Ghost {
                     let Some(place) = place.filter(|place| !self.places.is_gone(*place)) else {
                         continue;
                     };
+                    self.see_retention(place, topic_id, end);
                     if is_unclean {
                         self.elect_uncleanly(at, place, leader, epoch);
                     }
@@ -163,11 +166,34 @@ impl Ghost {
                     for place in self.places.all() {
                         if self.places.topic_id(place) == Some(topic_id) {
                             self.known[place.0].configure(&configs, end);
+                            self.see_retention(place, topic_id, end);
+                        }
+                    }
+                }
+                Some(Agreed::BrokerConfigs) => {
+                    for place in self.places.all() {
+                        if let Some(topic_id) = self.places.topic_id(place) {
+                            self.see_retention(place, topic_id, end);
                         }
                     }
                 }
                 None => {}
             }
+        }
+    }
+
+    fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
+        let image = &self.metadata.image;
+        let Some(topic) = image.topic_by_id(topic_id) else {
+            return;
+        };
+        for (node, id) in self.nodes.iter().enumerate() {
+            let mut broker = self.health.of(node).properties.clone();
+            for resource in [ConfigResource::all_brokers(), ConfigResource::broker(*id)] {
+                broker.extend(image.configs(&resource).clone());
+            }
+            let retention = Retention::of(image.topic_configs(topic.name().as_str()), &broker);
+            self.known[place.0].deletion.configure(node, retention, end);
         }
     }
 

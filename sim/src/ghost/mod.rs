@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use seedlog_core::{
-    event::{Event, StartReason},
+    event::Event,
     ids::{Epoch, NodeId},
 };
 
@@ -20,9 +20,11 @@ mod asking;
 mod batches;
 mod changes;
 mod copies;
+mod deletion;
 mod eligible;
 mod excuse;
 mod gone;
+mod health;
 mod known;
 mod metadata;
 mod promise;
@@ -106,6 +108,7 @@ pub struct Write {
 pub struct Ghost {
     places: Places,
     known: Vec<Known>,
+    pub(crate) health: health::Health,
     writes: BTreeMap<WriteId, Write>,
     by_value: BTreeMap<ValueId, WriteId>,
     /// What was written to topics that somebody asked to delete.
@@ -138,6 +141,7 @@ impl Ghost {
         let known = promises.iter().map(|promise| Known::new(*promise));
         Self {
             known: known.collect(),
+            health: health::Health::new(1),
             places,
             writes: BTreeMap::new(),
             by_value: BTreeMap::new(),
@@ -159,6 +163,7 @@ impl Ghost {
     /// Knows the nodes of the cluster by their ids; the first `voters` are the controller quorum.
     #[must_use]
     pub fn of_nodes(mut self, nodes: Vec<NodeId>, voters: usize) -> Self {
+        self.health = health::Health::new(nodes.len());
         self.nodes = nodes;
         self.voters = voters;
         self
@@ -320,6 +325,8 @@ impl Ghost {
         if !self.beyond.contains(&node) {
             self.hear_metadata(at, probe.committed_metadata, disk);
         }
+        let read = &mut self.health.of_mut(node).metadata_end;
+        *read = probe.committed_metadata.max(*read);
         for assigned in &probe.assigned {
             if let Some(place) = self.places.place(&assigned.partition) {
                 let epochs = (assigned.partition_epoch, assigned.epoch);
@@ -330,6 +337,7 @@ impl Ghost {
             let Some(place) = partition.place.filter(|_| !partition.offline) else {
                 continue;
             };
+            self.see_start(place, partition.start);
             let known = &mut self.known[place.0];
             known.copies.lead(at, node, partition);
             known.hear(at, node, probe, partition);
@@ -450,6 +458,7 @@ impl Ghost {
                         known.opened_past.insert(node, from);
                         if known.promise.copies == 1 {
                             known.past_mark.push((at, from));
+                            known.may_be_repaired = true;
                         } else {
                             known.lose(at, node, (from, i64::MAX), true);
                         }
@@ -457,14 +466,10 @@ impl Ghost {
                 }
             }
             Event::LogStartMoved {
-                partition,
-                start,
-                reason:
-                    StartReason::RetentionTime | StartReason::RetentionSize | StartReason::DeleteRecords,
+                partition, start, ..
             } => {
                 if let Some(place) = self.places.place(partition) {
-                    let known = &mut self.known[place.0];
-                    known.start = known.start.max(*start);
+                    self.see_start(place, *start);
                 }
             }
             _ => {}

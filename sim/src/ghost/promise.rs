@@ -175,6 +175,13 @@ impl Losses {
         self.gaps.get(&node).map(|gap| gap.from)
     }
 
+    /// A node restarts: it cannot have lost offsets that no replica had yet.
+    pub(super) fn bound(&mut self, node: usize, end: i64) {
+        if let Some(gap) = self.gaps.get_mut(&node).filter(|gap| gap.from < end) {
+            gap.to = gap.to.min(end);
+        }
+    }
+
     /// A node has everything below an offset again.
     pub(super) fn regain(&mut self, node: usize, below: i64) {
         let Some(gap) = self.gaps.get_mut(&node) else {

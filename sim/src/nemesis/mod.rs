@@ -19,12 +19,14 @@ use crate::{
 
 mod ambush;
 mod applications;
+mod audits;
 mod beside;
 mod cluster;
 mod recreation;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
 pub use applications::with_applications;
+pub use audits::with_audits;
 pub use cluster::cluster_swarm;
 
 /// Draws fault plans.

@@ -75,6 +75,8 @@ pub struct Scenario {
     /// File and name of the test, for the line that replays it.
     pub(crate) test: (String, String),
     pub(crate) brokers: usize,
+    /// How many of the brokers are voters; all if `None`.
+    pub(crate) voters: Option<usize>,
     /// Nodes that start later: a new broker, or one that bears the id of another node.
     late: Vec<Option<usize>>,
     racks: Vec<String>,
@@ -107,6 +109,7 @@ impl Scenario {
         Self {
             test: (file.to_owned(), name.to_owned()),
             brokers: 1,
+            voters: None,
             late: Vec::new(),
             racks: Vec::new(),
             properties: BTreeMap::new(),
@@ -170,6 +173,10 @@ impl Scenario {
     pub fn double_of(mut self, node: usize) -> Self {
         self.late.push(Some(node));
         self
+    }
+
+    pub(crate) fn voters(&self) -> usize {
+        self.voters.unwrap_or(self.brokers).min(self.brokers)
     }
 
     /// Returns how many nodes there are, late ones included.
@@ -398,7 +405,7 @@ impl Scenario {
     }
 
     pub(crate) fn seats(&self, release: &Release) -> Vec<(Seat, Release)> {
-        let voters: Vec<Voter> = (0..self.brokers)
+        let voters: Vec<Voter> = (0..self.voters())
             .map(|node| Voter {
                 node_id: node_id(node),
                 host: host_name(node),
@@ -410,7 +417,7 @@ impl Scenario {
             id: node_id(original),
             config: BrokerConfig {
                 node_id: node_id(original),
-                listeners: self.listeners(node, original < self.brokers),
+                listeners: self.listeners(node, original < self.voters()),
                 voters: voters.clone(),
                 rack: self.rack(original),
                 log_dirs: 1,

@@ -4,6 +4,7 @@
 //! carry a value twice. The exception is `shipped`, which puts Seedlog's own client machines under test.
 
 mod admin;
+mod audit;
 mod drain;
 mod errand;
 mod idempotent;
@@ -18,6 +19,7 @@ mod setup;
 mod shipped;
 mod wire;
 
+pub(crate) use audit::AuditPlan;
 pub use drain::Drain;
 pub use errand::Errand;
 pub(crate) use idempotent::IdempotentProducer;

@@ -22,6 +22,7 @@ use super::{Call, Frontend, Services, delete_records};
 use crate::{
     ids::NodeId,
     log::{FetchSlice, ReadError, ReadId},
+    planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest, FetchResponse, encode_fetch_response},
     replication::{SessionError, SessionRequest, SlotId},
 };
@@ -188,6 +189,9 @@ pub(super) fn on_news(
     let keys = keys.as_ref().map_or(&[][..], |keys| &keys[..]);
     for key in keys {
         match news {
+            News::Committed if services.planted.has(Planted::B109) => {
+                frontend.fetches.sessions.grew(key)
+            }
             News::Committed | News::Changed => frontend.fetches.sessions.changed(key),
             News::Grown => frontend.fetches.sessions.grew(key),
         }

@@ -11,6 +11,7 @@ use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     batch::Validator,
     ids::ConnectionId,
+    planted::Planted,
     protocol::{
         ErrorCode, LeaderIdAndEpoch, NodeEndpoint, ProducePartitionResponse, ProduceRequest,
         ProduceResponse, ProduceTopicResponse,
@@ -90,6 +91,15 @@ pub(super) fn execute(
 ) {
     frontend.produces.next += 1;
     let appending = Appending::new(frontend.produces.next, call, request);
+    if services.planted.has(Planted::B105) && appending.id.is_multiple_of(64) {
+        let pending = Pending {
+            call,
+            answer: Answer::default(),
+            deadline: None,
+        };
+        frontend.produces.pending.insert(appending.id, pending);
+        return frontend.produces.suspended.push_back(appending);
+    }
     advance(frontend, services, appending, Answer::default());
 }
 
@@ -262,9 +272,8 @@ pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
             break;
         }
         frontend.produces.deadlines.remove(&(deadline, id));
-        let Some(mut late) = frontend.produces.pending.remove(&id) else {
-            continue;
-        };
+        let late = frontend.produces.pending.remove(&id);
+        let mut late = late.expect("a request with a deadline is pending");
         for place in late
             .answer
             .places

@@ -494,6 +494,9 @@ impl Log {
                 .filter(|size| i32::try_from(*size).is_ok())
                 .ok_or_else(|| (file(), None, OfflineReason::Damaged))?;
             let next = found.get(at + 1).map(|next| next.base);
+            if at == 8 && self.planted.has(Planted::B102) {
+                return Err((file(), Some(0), OfflineReason::Damaged));
+            }
             if size == 0 && next.is_some_and(|next| next <= recovery.synced) {
                 return Err((file(), Some(0), OfflineReason::Missing));
             }
@@ -504,7 +507,8 @@ impl Log {
             taken.indexes = indexes_of(segment);
             self.segments.push(taken);
         }
-        self.start = self.hint.log_start.max(self.segments[0].base);
+        let first = usize::from(self.planted.has(Planted::B103) && found.len() > 3);
+        self.start = self.hint.log_start.max(self.segments[first].base);
         Ok(())
     }
 

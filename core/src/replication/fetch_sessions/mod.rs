@@ -328,9 +328,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
 
     /// Notes that a session is used.
     fn touch(&mut self, now: Instant, id: i32) {
-        let Some(session) = self.sessions.get_mut(&id) else {
-            return;
-        };
+        let session = self.sessions.get_mut(&id).expect("the session is in use");
         self.last_used.remove(&(session.last_used, id));
         session.last_used = now;
         self.last_used.insert((now, id));

@@ -190,7 +190,9 @@ impl Partition {
         }
         leadership.count_local(counted);
         let high_watermark = leadership.high_watermark(&view);
-        if let Some(offset) = high_watermark {
+        let is_stuck = log.planted.has(Planted::B106)
+            && (10..30).contains(&(log.now.wall.as_millis() / 1_000 % 600));
+        if let Some(offset) = high_watermark.filter(|_| !is_stuck) {
             self.move_high_watermark(offset, effects);
         }
         if let Role::Leading(leadership) = &mut self.role {

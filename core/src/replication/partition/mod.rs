@@ -93,6 +93,8 @@ pub struct Partition {
     synced: Offset,
     /// Which rule asked for the next move of the log start; nothing where a client did.
     start_reason: Option<StartReason>,
+    /// Set only by [`Planted::B104`].
+    skips_fsync: bool,
 }
 
 impl Partition {
@@ -127,6 +129,7 @@ impl Partition {
             unsettled_start: None,
             synced: 0,
             start_reason: None,
+            skips_fsync: false,
         }
     }
 
@@ -445,6 +448,9 @@ impl Partition {
         }
         self.state = PartitionState::Open;
         effects.opened = true;
+        self.skips_fsync = log.planted.has(Planted::B104)
+            && self.log.end() == 0
+            && self.assignment.partition_epoch > 0;
         // What the checkpoint says was committed still is, as far as the log has it.
         self.high_watermark = self
             .checkpointed
@@ -457,7 +463,9 @@ impl Partition {
     /// Returns up to where this copy counts: below, no promise rests on it that a crash could break.
     fn counted(&self, planted: PlantedSet) -> Offset {
         match self.settings.rule {
-            FlushRule::Durable if !planted.has(Planted::B33) => self.log.flushed_end(),
+            FlushRule::Durable if !planted.has(Planted::B33) && !self.skips_fsync => {
+                self.log.flushed_end()
+            }
             FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
         }
     }

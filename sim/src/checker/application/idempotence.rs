@@ -47,7 +47,7 @@ impl Idempotence {
                     );
                 }
             }
-            Observation::Activity(_) | Observation::Group(..) => {}
+            Observation::Mismatch(_) | Observation::Activity(_) | Observation::Group(..) => {}
         }
     }
 

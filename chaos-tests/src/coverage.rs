@@ -1,0 +1,44 @@
+//! The APIs and timer-driven jobs that a sweep must have run.
+
+use seedlog_core::protocol::{ApiKey, Listener};
+
+use crate::swarm::Family;
+
+/// Jobs, by their names in `Tally::events`. A job counts when it has an effect. An audit covers producer expiry.
+const JOBS: &[&str] = &[
+    "retention-by-time",
+    "retention-by-size",
+    "segment-removal",
+    "directory-removal",
+    "recovery-point-checkpoint",
+    "high-watermark-checkpoint",
+    "offset-expiry",
+    "member-expiry",
+];
+
+/// Jobs that only the cluster swarm runs.
+const CLUSTER_JOBS: &[&str] = &[
+    "isr-shrink",
+    "broker-expiry",
+    "leader-rebalance",
+    "metadata-snapshot",
+];
+
+/// Returns the names that must appear in `Tally::events`. A new API is required as soon as the broker serves it.
+pub(crate) fn required(family: Family) -> Vec<&'static str> {
+    let is_cluster = family == Family::Cluster;
+    let apis = ApiKey::ALL
+        .iter()
+        .filter(|api| is_cluster || !needs_peers(**api));
+    let jobs = JOBS
+        .iter()
+        .chain(CLUSTER_JOBS.iter().filter(|_| is_cluster));
+    apis.map(|api| api.spec().name)
+        .chain(jobs.copied())
+        .collect()
+}
+
+const fn needs_peers(api: ApiKey) -> bool {
+    !api.serves_on(Listener::Broker)
+        || matches!(api, ApiKey::ElectLeaders | ApiKey::WriteTxnMarkers)
+}

@@ -1,0 +1,87 @@
+//! Audits: short client scripts that use an API and check its results.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{history::Place, time::SimTime};
+
+/// A script that [`Fault::Audit`](crate::plan::Fault::Audit) starts.
+///
+/// A wrong result fails the run. An error or a timeout only ends the attempt, because a fault may explain it. Each audit of a
+/// plan runs once more in the healed cluster, where it must complete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Audit {
+    /// Compares lookups by time, by epoch and by offset with a sequential read of the partition.
+    Lookups,
+    /// Reads through an incremental fetch session on the partition's leader.
+    FetchSession,
+    /// Deletes a prefix of the partition.
+    DeleteRecords,
+    /// Produces compressed, unordered and invalid batches to a temporary topic.
+    Records,
+    /// Waits for retention in a temporary topic. Needs a `log.retention.check.interval.ms` of at most 3,000.
+    Retention,
+    /// Sends duplicates, gaps and stale producer epochs to a temporary topic.
+    Sequences,
+    /// Waits for a producer to expire. Needs a `producer.id.expiration.ms` and a check interval of at most 2,000.
+    ProducerExpiry,
+    /// Creates, configures, grows, describes and deletes a topic.
+    Topics,
+    /// Creates, describes and deletes groups and offsets. Needs a scenario with a group, and offsets that do not expire.
+    Groups,
+    /// Describes the brokers, the quorum and the features.
+    Cluster,
+}
+
+impl Audit {
+    /// All audits.
+    pub const ALL: &[Self] = &[
+        Self::Lookups,
+        Self::FetchSession,
+        Self::DeleteRecords,
+        Self::Records,
+        Self::Retention,
+        Self::Sequences,
+        Self::ProducerExpiry,
+        Self::Topics,
+        Self::Groups,
+        Self::Cluster,
+    ];
+
+    /// Returns its name as a checker, and as an activity once it has completed.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Lookups => "audit-lookups",
+            Self::FetchSession => "audit-fetch-session",
+            Self::DeleteRecords => "audit-delete-records",
+            Self::Records => "audit-records",
+            Self::Retention => "audit-retention",
+            Self::Sequences => "audit-sequences",
+            Self::ProducerExpiry => "audit-producer-expiry",
+            Self::Topics => "audit-topics",
+            Self::Groups => "audit-groups",
+            Self::Cluster => "audit-cluster",
+        }
+    }
+}
+
+/// A wrong result that an audit saw.
+#[derive(Clone, Debug)]
+pub(crate) struct Mismatch {
+    pub(crate) audit: Audit,
+    pub(crate) guarantee: &'static str,
+    pub(crate) seen: String,
+    pub(crate) basis: Basis,
+    /// When the attempt began.
+    pub(crate) since: SimTime,
+}
+
+/// The stored data that a result depends on, and whose injected loss or corruption may explain a mismatch.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Basis {
+    Nothing,
+    Log(Place),
+    TimeIndex(Place),
+    OffsetsTopic,
+}

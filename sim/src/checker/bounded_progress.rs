@@ -1,0 +1,240 @@
+//! BoundedProgress: a step that needs only healthy nodes happens within a bound, whatever faults the others have.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::{event::Event, ids::Epoch};
+
+use super::{Checker, Seen, Verdict};
+use crate::{ghost::Ghost, history::Place, node::PartitionProbe, time::SimTime};
+
+const SAMPLE_MS: u64 = 250;
+/// Covers fetch and reconnect backoffs.
+const SLACK_MS: u64 = 5_000;
+/// Covers the election of a controller, which restarts all broker sessions.
+const FAILOVER_MS: u64 = 10_000;
+
+/// A step that a replica waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Wait {
+    /// The high watermark moves on from this offset.
+    Commit(i64),
+    /// The follower's log end moves on from this offset.
+    Replicate(usize, i64),
+    /// The leader proposes to drop a follower that stays at this offset.
+    Shrink(usize, i64),
+    /// A dead broker leaves the ISR.
+    Fence(usize),
+}
+
+/// Since when each step has been due.
+type Waits = BTreeMap<(Place, Epoch, Wait), SimTime>;
+
+#[derive(Debug, Default)]
+pub(super) struct BoundedProgress {
+    /// By node, with the time of its next sample.
+    nodes: BTreeMap<usize, (SimTime, Waits)>,
+}
+
+impl Checker for BoundedProgress {
+    fn name(&self) -> &'static str {
+        "BoundedProgress"
+    }
+
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        match *seen {
+            Seen::Probe { node, probe, .. } => self.sample(ghost, node, &probe.partitions, verdict),
+            Seen::Event {
+                node,
+                event: Event::IsrProposed { partition, .. },
+            } => {
+                let proposed = ghost.places().place(partition);
+                let (_, waits) = self.nodes.entry(node).or_default();
+                waits.retain(|(place, _, wait), _| {
+                    Some(*place) != proposed || !matches!(wait, Wait::Shrink(..))
+                });
+            }
+            _ => {}
+        }
+    }
+}
+
+impl BoundedProgress {
+    fn sample(
+        &mut self,
+        ghost: &Ghost,
+        node: usize,
+        replicas: &[PartitionProbe],
+        verdict: &mut Verdict<'_>,
+    ) {
+        let now = verdict.at();
+        let (next, waits) = self.nodes.entry(node).or_default();
+        if now < *next || ghost.is_beyond_any() {
+            return;
+        }
+        *next = now.plus_millis(SAMPLE_MS);
+        let before = std::mem::take(waits);
+        for replica in replicas.iter().filter(|replica| !replica.offline) {
+            let Some(place) = replica.place else { continue };
+            for (wait, healthy_since) in due(ghost, node, place, replica) {
+                let key = (place, replica.leader_epoch, wait);
+                let since = before.get(&key).copied().unwrap_or(now);
+                waits.insert(key, since);
+                let since = since.max(healthy_since);
+                let (bound_ms, guarantee, state) = bound(ghost, node, wait);
+                if since
+                    .plus_millis(bound_ms + SLACK_MS)
+                    .plus_nanos(4 * ghost.health.round_nanos)
+                    < now
+                {
+                    verdict.fail(
+                        guarantee,
+                        format!(
+                            "{} on broker {}: {state} since {since}",
+                            replica.partition,
+                            node + 1
+                        ),
+                    );
+                }
+            }
+        }
+    }
+}
+
+fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) {
+    let health = ghost.health.of(node);
+    match wait {
+        Wait::Commit(offset) => (
+            0,
+            "the high watermark advances while the ISR is healthy",
+            format!("stuck at {offset}"),
+        ),
+        Wait::Replicate(follower, end) => (
+            0,
+            "a healthy follower fetches from a healthy leader",
+            format!("broker {} is at {end}", follower + 1),
+        ),
+        Wait::Shrink(follower, end) => (
+            health.millis("replica.lag.time.max.ms", 30_000) * 3 / 2,
+            "a leader proposes to drop a lagging follower from the ISR",
+            format!("broker {} is at {end}", follower + 1),
+        ),
+        Wait::Fence(dead) => (
+            health.millis("broker.session.timeout.ms", 9_000) + FAILOVER_MS,
+            "a healthy quorum removes a dead broker from the ISR",
+            format!("broker {} is down", dead + 1),
+        ),
+    }
+}
+
+/// Returns the steps that a replica waits for, each with the time since which the nodes that it needs are healthy.
+fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Vec<(Wait, SimTime)> {
+    let health = |node| ghost.health.of(node);
+    let isr: Vec<usize> = replica
+        .isr
+        .iter()
+        .filter_map(|id| ghost.node(*id))
+        .collect();
+    let mut waits = Vec::new();
+    for &member in isr
+        .iter()
+        .filter(|_| isr.len() > 1 && ghost.nodes() > 2 && ghost.majority() > 1)
+    {
+        if let Some(down) = health(member).down_since {
+            let others = (0..ghost.nodes()).filter(|other| *other != member);
+            waits.push((
+                Wait::Fence(member),
+                others
+                    .map(|other| health(other).healthy_since())
+                    .fold(down, SimTime::max),
+            ));
+        }
+    }
+    if !replica.leads {
+        return waits;
+    }
+    let linked_since = |other: usize| {
+        let follows = ghost
+            .copies(place)
+            .get(&other)
+            .is_some_and(|copy| copy.runs && copy.epoch == replica.leader_epoch);
+        if other == node {
+            health(node).running_since()
+        } else if follows && !ghost.is_offline_on(other, place) {
+            health(node)
+                .healthy_since()
+                .max(health(other).healthy_since())
+        } else {
+            SimTime::NEVER
+        }
+    };
+    let lags = |other: usize, end: i64| {
+        other != node && ghost.log_end(other, place).is_some_and(|own| own < end)
+    };
+    for (&follower, copy) in ghost
+        .copies(place)
+        .iter()
+        .filter(|(other, _)| lags(**other, replica.written))
+    {
+        waits.push((Wait::Replicate(follower, copy.end), linked_since(follower)));
+        // The leader cannot know what a follower lost after its last fetch.
+        let counted = replica
+            .follower_ends
+            .iter()
+            .find(|(id, _)| ghost.node(*id) == Some(follower));
+        if isr.contains(&follower)
+            && !replica.is_isr_changing
+            && counted.is_none_or(|(_, end)| *end < replica.written)
+        {
+            waits.push((
+                Wait::Shrink(follower, copy.end),
+                health(node).running_since(),
+            ));
+        }
+    }
+    let min_isr = ghost.min_isr(place, health(node).metadata_end).1;
+    let members = || replica.maximal_isr.iter().filter_map(|id| ghost.node(*id));
+    if replica.high_watermark < replica.end
+        && isr.len() >= min_isr
+        && !members().any(|member| lags(member, replica.high_watermark))
+    {
+        waits.push((
+            Wait::Commit(replica.high_watermark),
+            members()
+                .map(linked_since)
+                .fold(SimTime::START, SimTime::max),
+        ));
+    }
+    waits.retain(|(_, since)| *since != SimTime::NEVER);
+    waits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::checker::{
+        NodeChange,
+        bench::{Bench, sound},
+    };
+
+    #[test]
+    fn a_stuck_high_watermark_fails_only_on_a_healthy_node() {
+        for (change, later, is_ok) in [
+            (NodeChange::Ready, 5, false),
+            (NodeChange::Ready, 6, true),
+            (NodeChange::Started, 5, true),
+        ] {
+            let mut bench = Bench::new(BoundedProgress::default(), true);
+            bench.node(change);
+            bench.probe(PartitionProbe {
+                high_watermark: 5,
+                ..sound()
+            });
+            bench.pass_millis(6_000);
+            bench.probe(PartitionProbe {
+                high_watermark: later,
+                ..sound()
+            });
+            assert_eq!(bench.is_ok(), is_ok);
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! Exemptions: a broker takes a replica offline or exits only because of an injected fault.
+//!
+//! Other checkers demand less of such replicas and nodes, so each case is traced to its fault and counted here.
+
+use seedlog_core::{
+    event::{Event, OfflineReason},
+    ids::TopicPartition,
+};
+
+use super::{Checker, NodeChange, Seen, Verdict};
+use crate::{
+    audit::{Basis, Mismatch},
+    ghost::Ghost,
+    group::OFFSETS_TOPIC,
+    places,
+};
+
+#[derive(Debug)]
+pub(super) struct Exemptions;
+
+impl Checker for Exemptions {
+    fn name(&self) -> &'static str {
+        "Exemptions"
+    }
+
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        match *seen {
+            Seen::Event {
+                node,
+                event:
+                    Event::PartitionOffline {
+                        partition,
+                        reason,
+                        file,
+                        ..
+                    },
+            } => match offline_cause(ghost, node, partition, *reason) {
+                Some(cause) => verdict.allow(cause),
+                None => verdict.fail(
+                    "a replica goes offline only after an injected disk fault",
+                    format!("broker {}, {file}: {reason}", node + 1),
+                ),
+            },
+            Seen::Node { node, change, .. } => match change {
+                NodeChange::GaveUp(message) => match exit_cause(ghost, node, verdict) {
+                    Some(cause) => verdict.allow(cause),
+                    None => verdict.fail(
+                        "a broker exits only after an injected fault",
+                        format!("broker {}: {message}", node + 1),
+                    ),
+                },
+                NodeChange::Damaged(done) if done.path.ends_with(".log") => {
+                    verdict.allow("partition exempt while a segment is corrupt")
+                }
+                NodeChange::Wiped => verdict.allow("wiped node exempt until it serves again"),
+                NodeChange::Lied => verdict.allow("node exempt after its disk dropped a write"),
+                NodeChange::LeftBehind => {
+                    verdict.allow("node exempt from liveness under a permanent fault")
+                }
+                _ => {}
+            },
+            Seen::Probe { node, probe, .. }
+                if ghost.is_wiped_voter(node)
+                    && (probe.quorum.voted.is_some() || !probe.partitions.is_empty()) =>
+            {
+                verdict.fail(
+                    "a voter that lost its disk neither votes nor hosts replicas",
+                    format!("broker {} does", node + 1),
+                );
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns the corrupted files of a node that a broker cannot rebuild.
+fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
+    let paths = ghost.health.of(node).corrupted.iter();
+    paths.filter(|path| {
+        ![".index", ".timeindex", ".snapshot"]
+            .iter()
+            .any(|kind| path.ends_with(kind))
+    })
+}
+
+fn offline_cause(
+    ghost: &Ghost,
+    node: usize,
+    partition: &TopicPartition,
+    reason: OfflineReason,
+) -> Option<&'static str> {
+    let directory = places::folder(partition);
+    let concerns = |path: &String| path.split_once('/').is_none_or(|(own, _)| own == directory);
+    if ghost.has_lied(node) || corrupted(ghost, node).any(concerns) {
+        return Some("replica offline after injected corruption");
+    }
+    // A failed fsync may take bytes out of the page cache, which then look corrupt.
+    let fits = matches!(reason, OfflineReason::Fault(_)) || ghost.has_lost_dirty_pages(node);
+    (fits && ghost.health.of(node).has_io_error)
+        .then_some("replica offline after an injected I/O error")
+}
+
+fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
+    let health = ghost.health.of(node);
+    let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
+    if health.has_io_error {
+        Some("exit after an injected I/O error")
+    } else if ghost.has_lied(node) || corrupted(ghost, node).next().is_some() {
+        Some("exit after injected corruption")
+    } else if ghost.is_wiped_voter(node) || (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
+        Some("exit of a wiped voter or over a duplicate node id")
+    } else {
+        // Its clock may run fast. Rejoin fails if this goes on in a healed cluster.
+        let is_overdue = health
+            .starting_since
+            .is_some_and(|since| since.plus_millis(timeout / 2) < verdict.at());
+        is_overdue.then_some("exit after the registration timeout")
+    }
+}
+
+/// Fails the run with an audit's wrong result, unless an injected fault hit the data behind it.
+pub(super) fn judge_mismatch(ghost: &Ghost, mismatch: &Mismatch, verdict: &mut Verdict<'_>) {
+    let places = ghost.places();
+    let was_hit = |place| {
+        ghost.is_damaged(place)
+            || places.is_gone(place)
+            || ghost.lost_since(place, mismatch.since).is_some()
+    };
+    let has_corrupt_index = |place| {
+        let directory = format!("{}/", places.folder(place));
+        let mut paths = (0..ghost.nodes()).flat_map(|node| &ghost.health.of(node).corrupted);
+        paths.any(|path| path.starts_with(&directory) && path.ends_with(".timeindex"))
+    };
+    match mismatch.basis {
+        Basis::Log(place) | Basis::TimeIndex(place) if was_hit(place) => {
+            verdict.allow("audit of a log that lost records meanwhile")
+        }
+        Basis::TimeIndex(place) if has_corrupt_index(place) => {
+            verdict.allow("wrong lookup through a corrupt time index")
+        }
+        Basis::OffsetsTopic
+            if places.all().any(|place| {
+                places.partition(place).topic.as_str() == OFFSETS_TOPIC && was_hit(place)
+            }) =>
+        {
+            verdict.allow("audit of a log that lost records meanwhile")
+        }
+        Basis::Log(place) | Basis::TimeIndex(place) => verdict.fail(
+            mismatch.guarantee,
+            format!("{}, {}", places.partition(place), mismatch.seen),
+        ),
+        Basis::Nothing | Basis::OffsetsTopic => verdict.fail(mismatch.guarantee, &mismatch.seen),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use seedlog_core::storage::{FilePath, LogDirId};
+
+    use super::*;
+    use crate::{
+        checker::bench::{Bench, partition},
+        disk::DamageDone,
+    };
+
+    #[test]
+    fn only_its_own_corrupt_segment_takes_a_replica_offline() {
+        for (path, is_ok) in [
+            ("t-0/0.log", true),
+            ("t-1/0.log", false),
+            ("t-0/0.index", false),
+        ] {
+            let mut bench = Bench::new(Exemptions, true);
+            bench.node(NodeChange::Damaged(&DamageDone {
+                path: path.to_owned(),
+                at: 0,
+            }));
+            bench.event(Event::PartitionOffline {
+                partition: partition(),
+                file: FilePath::root(LogDirId(0)),
+                at: None,
+                reason: OfflineReason::Damaged,
+            });
+            assert_eq!(bench.is_ok(), is_ok, "{path}");
+        }
+    }
+
+    #[test]
+    fn an_io_error_excuses_only_the_process_that_got_it() {
+        let mut bench = Bench::new(Exemptions, true);
+        bench.node(NodeChange::LostDirty {
+            before: &bench.view(),
+        });
+        bench.node(NodeChange::GaveUp("first"));
+        assert!(bench.is_ok());
+        bench.node(NodeChange::Started);
+        bench.node(NodeChange::GaveUp("second"));
+        assert!(bench.rejects("second"));
+    }
+}

@@ -1,0 +1,218 @@
+//! Taps on a broker's inputs and outputs. They feed the reference model, and count the APIs and jobs that ran.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use seedlog_core::{
+    broker::Input,
+    event::{Event, StartReason},
+    ids::{Epoch, NodeId, TopicName, TopicPartition},
+    protocol::{ApiKey, messages::DeleteRecordsRequestData},
+    storage::{FaultKind, FileId, FileOp},
+};
+
+use super::{Cluster, host::Status};
+use crate::{ghost::METADATA_FOLDER, history::Place};
+
+#[derive(Debug, Default)]
+pub(super) struct Taps {
+    /// The partition of each open segment.
+    segments: BTreeMap<(usize, FileId), Place>,
+    /// How many I/O errors each disk had injected when its process started.
+    errors_at_start: BTreeMap<usize, u64>,
+    /// The input being handled is a timeout.
+    is_timer: bool,
+}
+
+impl Cluster {
+    fn count(&mut self, name: &'static str) {
+        *self.tally.events.entry(name).or_default() += 1;
+    }
+
+    fn wall_ms(&self, node: usize) -> i64 {
+        self.hosts[node].clock.read(self.now()).wall.as_millis()
+    }
+
+    fn injected_errors(&self, node: usize) -> u64 {
+        let tally = self.hosts[node].device.tally();
+        tally.failed_syncs + tally.failed_writes + tally.failed_reads
+    }
+
+    pub(super) fn tap_start(&mut self, node: usize) {
+        self.taps.segments.retain(|(owner, _), _| *owner != node);
+        self.taps
+            .errors_at_start
+            .insert(node, self.injected_errors(node));
+    }
+
+    pub(super) fn tap_input(&mut self, node: usize, input: &Input) {
+        self.taps.is_timer = matches!(input, Input::Timeout);
+        match input {
+            Input::Timeout => {
+                let wall_ms = self.wall_ms(node);
+                self.jury.ghost_mut().see_clock(node, wall_ms);
+            }
+            Input::Storage(completion) => {
+                if let Err(fault) = &completion.result
+                    && (fault.kind == FaultKind::NoSpace
+                        || self.injected_errors(node) > self.taps.errors_at_start[&node])
+                {
+                    self.jury.ghost_mut().health.of_mut(node).has_io_error = true;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn tap_request(&mut self, frame: &Bytes) {
+        let Some(api) = short(frame, 0).and_then(ApiKey::from_i16) else {
+            return;
+        };
+        self.count(api.spec().name);
+        if api != ApiKey::DeleteRecords {
+            return;
+        }
+        for topic in delete_records(frame).unwrap_or_default().topics {
+            for wanted in topic.partitions {
+                if let Some(place) = self.place_named(topic.name.as_str(), wanted.partition_index) {
+                    self.jury
+                        .ghost_mut()
+                        .see_delete_records(place, wanted.offset);
+                }
+            }
+        }
+    }
+
+    fn place_named(&self, topic: &str, partition: i32) -> Option<Place> {
+        let places = self.jury.ghost().places();
+        Some(places.newest(places.place(&TopicPartition {
+            topic: TopicName::new(topic),
+            partition,
+        })?))
+    }
+
+    fn place_of_segment(&self, path: &str) -> Option<Place> {
+        let (directory, _) = path.strip_suffix(".log")?.split_once('/')?;
+        let (topic, partition) = directory.rsplit_once('-')?;
+        self.place_named(topic, partition.parse().ok()?)
+    }
+
+    pub(super) fn tap_storage(&mut self, node: usize, op: &FileOp) {
+        match op {
+            FileOp::Open { file, path, .. } => {
+                if let Some(place) = self.place_of_segment(path.relative()) {
+                    self.taps.segments.insert((node, *file), place);
+                } else if self.taps.is_timer
+                    && path.name().starts_with("replication-offset-checkpoint")
+                {
+                    self.count("high-watermark-checkpoint");
+                } else if self.taps.is_timer
+                    && path.name().starts_with("recovery-point-offset-checkpoint")
+                {
+                    self.count("recovery-point-checkpoint");
+                }
+            }
+            FileOp::Write { file, data, .. } => {
+                if let Some(header) = data.head.as_slice().first_chunk()
+                    && let Some(place) = self.taps.segments.get(&(node, *file))
+                {
+                    let wall_ms = self.wall_ms(node);
+                    let ghost = self.jury.ghost_mut();
+                    ghost.see_repair(node, *place, &self.hosts[node].device.disk);
+                    ghost.see_append(node, *place, header, wall_ms);
+                }
+            }
+            FileOp::Close { file } => {
+                self.taps.segments.remove(&(node, *file));
+            }
+            FileOp::Remove { path }
+                if self.taps.is_timer && path.name().ends_with(".log.deleted") =>
+            {
+                self.count("segment-removal")
+            }
+            FileOp::RemoveDir { .. } if self.taps.is_timer => self.count("directory-removal"),
+            FileOp::Rename { to, .. }
+                if to.relative().starts_with(METADATA_FOLDER)
+                    && to.name().ends_with(".checkpoint") =>
+            {
+                self.count("metadata-snapshot")
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn tap_event(&mut self, event: &Event) {
+        let job = match event {
+            Event::LogStartMoved {
+                reason: StartReason::RetentionTime,
+                ..
+            } => "retention-by-time",
+            Event::LogStartMoved {
+                reason: StartReason::RetentionSize,
+                ..
+            } => "retention-by-size",
+            Event::IsrChanging { from, to, .. } if self.taps.is_timer && to.len() < from.len() => {
+                "isr-shrink"
+            }
+            Event::GroupOffsetsExpired { .. } => "offset-expiry",
+            Event::GroupRebalanceStarted {
+                reason: "session timed out",
+                ..
+            } => "member-expiry",
+            Event::PartitionChanged {
+                partition,
+                leader: Some(leader),
+                isr,
+                epoch,
+                ..
+            } if self.is_new_epoch(partition, *epoch) => {
+                return self.tap_election(partition, *leader, isr);
+            }
+            _ => return,
+        };
+        self.count(job);
+    }
+
+    fn is_new_epoch(&self, partition: &TopicPartition, epoch: Epoch) -> bool {
+        let ghost = self.jury.ghost();
+        ghost
+            .places()
+            .place(partition)
+            .is_some_and(|place| ghost.agreed_epoch(place) < Some(epoch))
+    }
+
+    /// The controller's timers show only in why a leader is replaced.
+    fn tap_election(&mut self, partition: &TopicPartition, leader: NodeId, isr: &[NodeId]) {
+        let previous = self
+            .led_by
+            .get(partition)
+            .map(|(node, _)| &self.hosts[*node]);
+        let Some(previous) =
+            previous.filter(|host| host.seat.id != leader && host.status == Status::Ready)
+        else {
+            return;
+        };
+        if !isr.contains(&previous.seat.id) {
+            if previous.is_paused(self.now()) {
+                self.count("broker-expiry");
+            }
+        } else if !self
+            .tally
+            .events
+            .contains_key(ApiKey::ElectLeaders.spec().name)
+        {
+            self.count("leader-rebalance");
+        }
+    }
+}
+
+fn short(frame: &[u8], at: usize) -> Option<i16> {
+    Some(i16::from_be_bytes(*frame.get(at..)?.first_chunk()?))
+}
+
+fn delete_records(frame: &Bytes) -> Option<DeleteRecordsRequestData> {
+    let version = short(frame, 2)?;
+    let client_id = usize::try_from(short(frame, 8)?).unwrap_or(0);
+    let header = 10 + client_id + usize::from(ApiKey::DeleteRecords.is_flexible(version));
+    DeleteRecordsRequestData::read(&mut frame.slice_ref(frame.get(header..)?), version).ok()
+}

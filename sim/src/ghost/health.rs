@@ -1,0 +1,160 @@
+//! What the simulator did to each node. Exemptions and progress bounds rest on this, not on what a broker reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::{
+    checker::NodeChange,
+    network::Ends,
+    plan::{ClockFault, Fault, LinkFault, PlannedDiskFault},
+    time::SimTime,
+};
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeHealth {
+    pub(crate) properties: BTreeMap<String, String>,
+    /// How far any of its processes has read the metadata log.
+    pub(crate) metadata_end: i64,
+    /// The current process was handed an injected I/O error.
+    pub(crate) has_io_error: bool,
+    /// The paths of the files that were corrupted.
+    pub(crate) corrupted: BTreeSet<String>,
+    pub(crate) down_since: Option<SimTime>,
+    /// When the last process started, if it never became ready.
+    pub(crate) starting_since: Option<SimTime>,
+    ready_since: Option<SimTime>,
+    /// The end of the last fault that slows its process, disk or clock.
+    slowed_until: SimTime,
+    /// When the last connection that a fault silenced has timed out.
+    cut_until: SimTime,
+}
+
+impl NodeHealth {
+    pub(crate) fn millis(&self, property: &str, default: u64) -> u64 {
+        self.properties
+            .get(property)
+            .and_then(|value| value.parse().ok())
+            .unwrap_or(default)
+    }
+
+    /// Returns since when it serves at full speed, whatever its network does. This may lie in the future.
+    pub(crate) fn running_since(&self) -> SimTime {
+        self.ready_since
+            .unwrap_or(SimTime::NEVER)
+            .max(self.slowed_until)
+    }
+
+    /// Returns since when no fault affects it.
+    pub(crate) fn healthy_since(&self) -> SimTime {
+        self.running_since().max(self.cut_until)
+    }
+
+    fn cut(&mut self, until: SimTime) {
+        let timeout = self
+            .millis("replica.socket.timeout.ms", 30_000)
+            .max(CONNECT_TIMEOUT_MS);
+        self.cut_until = self.cut_until.max(until.plus_millis(timeout));
+    }
+}
+
+/// Kafka's default `socket.connection.setup.timeout.ms`.
+const CONNECT_TIMEOUT_MS: u64 = 10_000;
+
+#[derive(Debug)]
+pub(crate) struct Health {
+    nodes: Vec<NodeHealth>,
+    /// The longest fetch round that the scenario's latencies allow.
+    pub(crate) round_nanos: u64,
+}
+
+impl Health {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self {
+            nodes: vec![NodeHealth::default(); nodes],
+            round_nanos: 0,
+        }
+    }
+
+    pub(crate) fn of(&self, node: usize) -> &NodeHealth {
+        &self.nodes[node]
+    }
+
+    pub(crate) fn of_mut(&mut self, node: usize) -> &mut NodeHealth {
+        if node >= self.nodes.len() {
+            self.nodes.resize_with(node + 1, NodeHealth::default);
+        }
+        &mut self.nodes[node]
+    }
+
+    pub(super) fn see_change(&mut self, at: SimTime, node: usize, change: &NodeChange<'_>) {
+        let health = self.of_mut(node);
+        match change {
+            NodeChange::Started => {
+                health.has_io_error = false;
+                (health.down_since, health.starting_since) = (None, Some(at));
+            }
+            NodeChange::Ready => (health.starting_since, health.ready_since) = (None, Some(at)),
+            NodeChange::StopAsked => health.ready_since = None,
+            NodeChange::LostDirty { .. } => health.has_io_error = true,
+            NodeChange::Damaged(done) => {
+                health.corrupted.insert(done.path.clone());
+            }
+            NodeChange::Wiped => health.corrupted.clear(),
+            _ if change.ends_process() => {
+                (health.ready_since, health.down_since) = (None, Some(at))
+            }
+            _ => {}
+        }
+    }
+
+    pub(crate) fn see_fault(&mut self, at: SimTime, fault: &Fault) {
+        match *fault {
+            Fault::Pause { node, for_ms }
+            | Fault::Starve { node, for_ms, .. }
+            | Fault::Clock {
+                node,
+                fault: ClockFault::Stall { for_ms },
+            }
+            | Fault::Disk {
+                node,
+                fault:
+                    PlannedDiskFault::Stall { for_ms, .. } | PlannedDiskFault::Full { for_ms, .. },
+            } => {
+                let health = self.of_mut(node);
+                health.slowed_until = health.slowed_until.max(at.plus_millis(for_ms));
+            }
+            Fault::PowerLoss { node, down_ms, .. } => {
+                self.of_mut(node).cut(at.plus_millis(down_ms))
+            }
+            Fault::PowerLossAll { down_ms, .. } => self.cut_all(at.plus_millis(down_ms)),
+            Fault::Link { node, fault } => {
+                let for_ms = match fault {
+                    LinkFault::Reset | LinkFault::HalfOpen => 0,
+                    LinkFault::Refuse { for_ms }
+                    | LinkFault::Hang { for_ms }
+                    | LinkFault::Stall { for_ms }
+                    | LinkFault::Slow { for_ms, .. } => for_ms,
+                };
+                self.of_mut(node).cut(at.plus_millis(for_ms));
+            }
+            // Without one of its two ends, the rest of the cluster is whole.
+            Fault::Cut { cut, for_ms }
+            | Fault::Jam {
+                path: cut, for_ms, ..
+            } => match (cut.from, cut.to) {
+                (Ends::Node(node), _) | (_, Ends::Node(node)) => {
+                    if let Some(health) = self.nodes.get_mut(node) {
+                        health.cut(at.plus_millis(for_ms));
+                    }
+                }
+                _ => self.cut_all(at.plus_millis(for_ms)),
+            },
+            _ => {}
+        }
+    }
+
+    fn cut_all(&mut self, until: SimTime) {
+        for health in &mut self.nodes {
+            health.cut(until);
+        }
+    }
+}

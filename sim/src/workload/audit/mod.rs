@@ -1,0 +1,148 @@
+//! The scripts of [`Audit`].
+
+/// Builds a message whose other fields have their defaults.
+macro_rules! message {
+    ($($name:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {
+        $($name)::+ { $($field $(: $value)?,)* ..Default::default() }
+    };
+}
+
+mod cluster;
+mod groups;
+mod partition;
+mod reads;
+mod script;
+mod sessions;
+mod topics;
+mod writes;
+
+use seedlog_core::protocol::KafkaString;
+
+use self::script::{Connection, Io, Script, Step, Stop};
+use super::Target;
+use crate::{
+    application::{Application, Observation},
+    audit::{Audit, Basis, Mismatch},
+    random::Stream,
+};
+
+/// What an audit is told about the run.
+#[derive(Debug)]
+pub(crate) struct AuditPlan {
+    pub(crate) audit: Audit,
+    /// Unique in the run.
+    pub(crate) number: usize,
+    pub(crate) nodes: usize,
+    pub(crate) voters: usize,
+    pub(crate) target: Target,
+    /// The cluster is healthy, so running out of attempts is a failure.
+    pub(crate) must_complete: bool,
+}
+
+impl AuditPlan {
+    pub(crate) fn start(self, stream: Stream) -> Box<dyn Application> {
+        let io = Io::default();
+        let auditor = Auditor {
+            plan: self,
+            io: io.clone(),
+            stream,
+            name: String::new(),
+            has_topic: false,
+            basis: Basis::Nothing,
+        };
+        Box::new(Script::new(io, auditor.run()))
+    }
+}
+
+struct Auditor {
+    plan: AuditPlan,
+    io: Io,
+    stream: Stream,
+    /// The name of this attempt's temporary topic or group.
+    name: String,
+    has_topic: bool,
+    basis: Basis,
+}
+
+impl Auditor {
+    async fn run(mut self) {
+        let audit = self.plan.audit;
+        let attempts = if self.plan.must_complete { 6 } else { 2 };
+        for attempt in 1..=attempts {
+            self.name = format!("audit-{}.{attempt}", self.plan.number);
+            self.basis = Basis::Nothing;
+            let since = self.io.now();
+            let (guarantee, seen) = match self.attempt().await {
+                Ok(()) => {
+                    self.io.observe(Observation::Activity(audit.name()));
+                    return self.clean_up().await;
+                }
+                Err(Stop::Wrong(guarantee, seen)) => (guarantee, seen),
+                Err(Stop::Interrupted(seen)) if self.plan.must_complete && attempt == attempts => {
+                    ("an audit completes in a healthy cluster", seen)
+                }
+                Err(Stop::Interrupted(_)) => {
+                    self.io.sleep(attempt * 1_000).await;
+                    self.clean_up().await;
+                    continue;
+                }
+            };
+            let seen = format!("{}: {seen}", self.io.last_request());
+            return self.io.observe(Observation::Mismatch(Mismatch {
+                audit,
+                guarantee,
+                seen,
+                basis: self.basis,
+                since,
+            }));
+        }
+    }
+
+    async fn attempt(&mut self) -> Step {
+        match self.plan.audit {
+            Audit::Lookups => reads::lookups(self).await,
+            Audit::FetchSession => sessions::run(self).await,
+            Audit::DeleteRecords => reads::delete_records(self).await,
+            Audit::Records => writes::records(self).await,
+            Audit::Retention => writes::retention(self).await,
+            Audit::Sequences => writes::sequences(self).await,
+            Audit::ProducerExpiry => writes::producer_expiry(self).await,
+            Audit::Topics => topics::run(self).await,
+            Audit::Groups => groups::run(self).await,
+            Audit::Cluster => cluster::run(self).await,
+        }
+    }
+
+    /// Best effort: a leftover topic only slows the run.
+    async fn clean_up(&mut self) {
+        if std::mem::take(&mut self.has_topic)
+            && let Ok(broker) = self.any_broker().await
+        {
+            let _ = topics::delete(&broker, &self.name).await;
+        }
+    }
+
+    async fn any_broker(&mut self) -> Step<Connection> {
+        self.io.connect(self.stream.index(self.plan.nodes)).await
+    }
+
+    async fn broker(&self, id: i32) -> Step<Connection> {
+        let node =
+            super::wire::node(id).ok_or_else(|| Stop::Interrupted("no leader".to_owned()))?;
+        script::check(
+            node < self.plan.nodes,
+            "a response names only brokers that exist",
+            id,
+        )?;
+        self.io.connect(node).await
+    }
+
+    /// Draws from `low..=high`.
+    fn draw(&mut self, low: i64, high: i64) -> i64 {
+        low + self.stream.within(0..=high.abs_diff(low)).cast_signed()
+    }
+}
+
+fn text(text: &str) -> KafkaString {
+    text.to_owned().into()
+}

@@ -1,0 +1,162 @@
+//! Requests about one partition, to one broker process and in one leader epoch.
+
+use bytes::Bytes;
+use seedlog_core::protocol::messages::{
+    self as m, fetch_request as fetch, fetch_response::PartitionData, produce_request as produce,
+};
+
+use super::{
+    Auditor,
+    script::{Connection, Step, only, require, succeeded},
+    text, topics,
+};
+use crate::{
+    audit::Basis,
+    workload::reader::{EARLIEST, LATEST},
+};
+
+pub(super) const FETCH_VERSION: i16 = 12;
+
+pub(super) struct Partition {
+    pub(super) broker: Connection,
+    pub(super) topic: String,
+    pub(super) index: i32,
+    pub(super) epoch: i32,
+}
+
+impl Partition {
+    /// Connects to the leader of the audit's target.
+    pub(super) async fn target(auditor: &mut Auditor) -> Step<Self> {
+        let target = auditor.plan.target.clone();
+        auditor.basis = Basis::Log(target.place);
+        let mut found = topics::describe(&auditor.any_broker().await?, &target.topic).await?;
+        found.retain(|partition| partition.partition_index == target.partition);
+        require(!found.is_empty(), "the partition is unknown")?;
+        let found = only(found)?;
+        Ok(Self {
+            broker: auditor.broker(found.leader_id).await?,
+            topic: target.topic,
+            index: target.partition,
+            epoch: found.leader_epoch,
+        })
+    }
+
+    /// Creates a topic with one replica that only this attempt writes to.
+    pub(super) async fn temporary(auditor: &mut Auditor, configs: &[(&str, &str)]) -> Step<Self> {
+        let (broker, topic) = (auditor.any_broker().await?, auditor.name.clone());
+        let mut request = topics::creation(&topic, -1, -1, configs);
+        let broker_ids = vec![broker.node as i32 + 1];
+        request.topics[0].assignments =
+            vec![message!(m::CreatableReplicaAssignment { broker_ids })];
+        auditor.has_topic = true;
+        succeeded(topics::create(&broker, &request).await?)?;
+        topics::await_partitions(&broker, &topic, 1).await?;
+        Ok(Self {
+            broker,
+            topic,
+            index: 0,
+            epoch: 0,
+        })
+    }
+
+    /// Returns the offset and the timestamp that ListOffsets finds.
+    pub(super) async fn list(&self, timestamp: i64) -> Step<(i64, i64)> {
+        self.list_as(-1, timestamp).await
+    }
+
+    pub(super) async fn list_as(&self, replica_id: i32, timestamp: i64) -> Step<(i64, i64)> {
+        let partitions = vec![message!(m::ListOffsetsPartition {
+            partition_index: self.index,
+            current_leader_epoch: self.epoch,
+            timestamp
+        })];
+        let topics = vec![message!(m::ListOffsetsTopic {
+            name: text(&self.topic),
+            partitions
+        })];
+        let request = message!(m::ListOffsetsRequestData { replica_id, topics });
+        let found = only(only(self.broker.call(7, &request).await?.topics)?.partitions)?;
+        succeeded(found.error_code)?;
+        Ok((found.offset, found.timestamp))
+    }
+
+    pub(super) async fn start(&self) -> Step<i64> {
+        Ok(self.list(EARLIEST).await?.0)
+    }
+
+    pub(super) async fn end(&self) -> Step<i64> {
+        Ok(self.list(LATEST).await?.0)
+    }
+
+    pub(super) fn fetch_request(
+        &self,
+        fetch_offset: i64,
+        partition_max_bytes: i32,
+    ) -> m::FetchRequestData {
+        let partitions = vec![message!(fetch::FetchPartition {
+            partition: self.index,
+            current_leader_epoch: self.epoch,
+            fetch_offset,
+            partition_max_bytes
+        })];
+        let topics = vec![message!(fetch::FetchTopic {
+            topic: text(&self.topic),
+            partitions
+        })];
+        message!(m::FetchRequestData {
+            replica_id: -1,
+            max_wait_ms: 200,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            session_epoch: -1,
+            topics
+        })
+    }
+
+    pub(super) async fn fetch(&self, offset: i64, max_bytes: i32) -> Step<PartitionData> {
+        fetched(
+            self.broker
+                .call(FETCH_VERSION, &self.fetch_request(offset, max_bytes))
+                .await?,
+        )
+    }
+
+    /// Fetches from an offset below the high watermark.
+    pub(super) async fn read(&self, offset: i64, max_bytes: i32) -> Step<Bytes> {
+        let response = self.fetch(offset, max_bytes).await?;
+        succeeded(response.error_code)?;
+        let records = response.records.unwrap_or_default();
+        require(!records.is_empty(), "no records below the high watermark")?;
+        Ok(records)
+    }
+
+    /// Returns the error code and the base offset.
+    pub(super) async fn produce(&self, batch: Bytes) -> Step<(i16, i64)> {
+        let partition_data = vec![message!(produce::PartitionProduceData {
+            index: self.index,
+            records: Some(batch)
+        })];
+        let topic_data = vec![message!(produce::TopicProduceData {
+            name: text(&self.topic),
+            partition_data
+        })];
+        let request = message!(m::ProduceRequestData {
+            acks: -1,
+            timeout_ms: 5_000,
+            topic_data
+        });
+        let result =
+            only(only(self.broker.call(9, &request).await?.responses)?.partition_responses)?;
+        Ok((result.error_code, result.base_offset))
+    }
+
+    pub(super) async fn append(&self, batch: Bytes) -> Step<i64> {
+        let (code, offset) = self.produce(batch).await?;
+        succeeded(code).map(|()| offset)
+    }
+}
+
+pub(super) fn fetched(response: m::FetchResponseData) -> Step<PartitionData> {
+    succeeded(response.error_code)?;
+    only(only(response.responses)?.partitions)
+}
