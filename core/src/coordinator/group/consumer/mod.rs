@@ -7,6 +7,7 @@
 
 mod admission;
 mod assignor;
+mod automaton;
 mod classic_members;
 mod describe;
 mod heartbeat;

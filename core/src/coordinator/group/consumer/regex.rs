@@ -8,13 +8,9 @@ use std::{
     error::Error,
 };
 
-use regex_automata::{
-    Anchored, Input, MatchKind,
-    dfa::{Automaton, StartKind, dense},
-    nfa::thompson,
-    util::syntax,
-};
+use regex_automata::{nfa::thompson, util::syntax};
 
+use super::automaton::{Automaton, MAX_STEPS};
 use crate::{
     coordinator::group::{
         Id,
@@ -26,11 +22,7 @@ use crate::{
     protocol::ErrorCode,
 };
 
-/// The largest compiled regex.
-const MAX_DFA_BYTES: usize = 4 << 20;
-
-/// The most working memory of a compilation, which also bounds its time.
-const MAX_SCRATCH_BYTES: usize = 1 << 20;
+const MAX_NFA_BYTES: usize = 1 << 20;
 
 /// RE2's Unicode classes of letters and digits, restricted to ASCII.
 const ASCII_CLASSES: [(&str, &str); 7] = [
@@ -44,22 +36,23 @@ const ASCII_CLASSES: [(&str, &str); 7] = [
 ];
 
 #[derive(Debug)]
-pub(super) struct Matcher(Box<dense::DFA<Vec<u32>>>);
+pub(super) struct Matcher(Automaton);
 
 impl Matcher {
     pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
-        let limit = Some(MAX_SCRATCH_BYTES);
-        let config = dense::Config::new()
-            .match_kind(MatchKind::All)
-            .start_kind(StartKind::Anchored)
-            .dfa_size_limit(Some(MAX_DFA_BYTES))
-            .determinize_size_limit(limit);
-        let built = dense::Builder::new()
+        let reject = |reason: &str| {
+            let message = format!("Invalid SubscribedTopicRegex ({reason}): {regex}");
+            Rejection::new(ErrorCode::InvalidRegularExpression, message)
+        };
+        let config = thompson::Config::new()
+            .utf8(false)
+            .which_captures(thompson::WhichCaptures::None)
+            .nfa_size_limit(Some(MAX_NFA_BYTES));
+        let built = thompson::Compiler::new()
             .configure(config)
             .syntax(syntax::Config::new().unicode(false).utf8(false))
-            .thompson(thompson::Config::new().utf8(false).nfa_size_limit(limit))
             .build(&from_re2(regex));
-        built.map(|dfa| Self(dfa.into())).map_err(|error| {
+        let nfa = built.map_err(|error| {
             let mut cause: &dyn Error = &error;
             while let Some(source) = cause.source() {
                 cause = source;
@@ -70,21 +63,18 @@ impl Matcher {
                 .last()
                 .unwrap_or_default()
                 .trim_start_matches("error: ");
-            let message = format!("Invalid SubscribedTopicRegex ({reason}): {regex}");
-            Rejection::new(ErrorCode::InvalidRegularExpression, message)
-        })
-    }
-
-    /// Returns whether the regex matches all of `name`.
-    fn matches(&self, name: &str) -> bool {
-        let longest = self
-            .0
-            .try_search_fwd(&Input::new(name).anchored(Anchored::Yes));
-        matches!(longest, Ok(Some(end)) if end.offset() == name.len())
+            reject(reason)
+        })?;
+        if nfa.look_set_any().contains_word_unicode() {
+            return Err(reject("Unicode word boundaries are not supported"));
+        }
+        Automaton::build(&nfa)
+            .map(Self)
+            .ok_or_else(|| reject(&format!("compiling it takes more than {MAX_STEPS} steps")))
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.0.memory_usage()
+        self.0.bytes()
     }
 }
 
@@ -214,7 +204,7 @@ impl Regexes {
         let matching = names.filter(|name| {
             matcher
                 .as_ref()
-                .is_some_and(|matcher| matcher.matches(name))
+                .is_some_and(|matcher| matcher.0.matches(name))
         });
         let resolved = ResolvedRegex {
             topics: matching.map(Id::from).collect(),

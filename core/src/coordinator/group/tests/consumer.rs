@@ -115,6 +115,10 @@ fn regex_has_re2_syntax_and_must_match_the_whole_name() {
         ("orders-1", false),
         ("eu|eu.orders-1", true),
         ("eu.*?", true),
+        (
+            ".*orders.*|.*payments.*|.*audit.*|.*billing.*|.*users.*",
+            true,
+        ),
         (r"(^x.*)|(^eu\..*$)", true),
         (r"(?i)EU\.\w+\-\d", true),
         (r"[\w-.]+", true),
@@ -158,6 +162,7 @@ fn rejected_join_creates_no_group() {
         "(?!a)b",
         "((a{999}){999}){999}",
         ".*a.{40}",
+        r"(?u)\ba",
         &"(".repeat(32_767),
     ] {
         assert_eq!(
