@@ -35,6 +35,10 @@ impl Broker {
             busy = true;
             self.with_frontend(|frontend, services| frontend.answer(services, call, response));
         }
+        // The driver reports no `Input::Closed` for a connection that the broker closed.
+        while let Some(connection) = self.frontend.poll_evicted() {
+            self.groups.on_closed(connection);
+        }
         busy
     }
 

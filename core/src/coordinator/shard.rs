@@ -38,6 +38,8 @@ pub(crate) struct ShardContext<'broker> {
     pub(crate) layers: Layers<'broker>,
     /// The largest key plus value that the runtime can append.
     pub(crate) max_record_bytes: usize,
+    /// The sum of [`Shard::bytes`] over this broker's other shards of the topic.
+    pub(crate) other_shards_bytes: usize,
 }
 
 /// The sender of a request.
@@ -82,6 +84,11 @@ pub(crate) trait Shard {
         request: &RequestBody,
         effects: &mut Effects,
     );
+
+    /// Estimates the memory that counts towards a per-broker limit, in constant time.
+    fn bytes(&self) -> usize {
+        0
+    }
 
     /// Returns when [`Shard::on_timeout`] is due. It stays in the past while work remains.
     fn deadline(&self) -> Option<Instant>;

@@ -61,6 +61,8 @@ pub(crate) use session_ids::SessionIds;
 #[derive(Debug)]
 pub(crate) struct Frontend {
     connections: Connections,
+    /// Evicted connections whose requests the coordinators may still hold.
+    evicted: Vec<ConnectionId>,
     runnable: VecDeque<ConnectionId>,
     /// Connections of the quorum have a queue of their own: they are served before this broker serves anybody else.
     runnable_quorum: VecDeque<ConnectionId>,
@@ -92,6 +94,7 @@ impl Frontend {
             listeners,
             anonymous: Arc::new(Principal::anonymous()),
             connections: Connections::within(memory),
+            evicted: Vec::new(),
             runnable: VecDeque::new(),
             runnable_quorum: VecDeque::new(),
             opening: OpeningRequests::default(),
@@ -357,7 +360,12 @@ impl Frontend {
     fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Output>) {
         while let Some(connection) = self.connections.evict(outputs) {
             self.on_closed(connection, outputs);
+            self.evicted.push(connection);
         }
+    }
+
+    pub(crate) fn poll_evicted(&mut self) -> Option<ConnectionId> {
+        self.evicted.pop()
     }
 
     /// Returns the size of the Produce requests that await their response.

@@ -2,6 +2,7 @@
 
 mod failover;
 mod loading;
+mod memory;
 mod routing;
 mod writing;
 

@@ -116,7 +116,10 @@ impl GroupShard {
             image: context.image,
             topics_version: self.topics_version,
             max_record_bytes: context.max_record_bytes,
-            free_bytes: self.settings.max_state_bytes.saturating_sub(self.bytes),
+            free_bytes: self
+                .settings
+                .max_state_bytes
+                .saturating_sub(self.bytes + context.other_shards_bytes),
             settings: &self.settings,
             planted: self.planted,
             timers: &mut self.timers,
@@ -265,6 +268,10 @@ impl Shard for GroupShard {
         effects
             .responses
             .extend(response.map(|body| (caller.token, body)));
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
     }
 
     fn deadline(&self) -> Option<Instant> {

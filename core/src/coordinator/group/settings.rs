@@ -9,9 +9,6 @@ use crate::{
     protocol::ErrorCode,
 };
 
-/// The estimated size at which a shard stops accepting new groups, members and offsets.
-const MAX_STATE_BYTES: usize = 256 << 20;
-
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) classic_session_timeout_ms: RangeInclusive<i32>,
@@ -71,7 +68,7 @@ impl Settings {
                     .unsigned_abs()
                     .max(1),
             ),
-            max_state_bytes: MAX_STATE_BYTES,
+            max_state_bytes: size("seedlog.group.state.max.bytes"),
         }
     }
 

@@ -74,7 +74,7 @@ impl Step<'_> {
             return Ok(());
         }
         let message = format!(
-            "the groups of this __consumer_offsets partition have reached the limit of {} MiB; delete unused groups",
+            "the groups of this broker have reached the limit of {} MiB; delete unused groups or raise seedlog.group.state.max.bytes",
             self.settings.max_state_bytes >> 20
         );
         self.warn(message.clone());

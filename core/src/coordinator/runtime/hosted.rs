@@ -53,6 +53,8 @@ pub(super) struct Hosted<S> {
     effects: Effects,
     append_failure: Option<AppendFailure>,
     backoff_ms: u64,
+    /// As of the latest step.
+    other_shards_bytes: usize,
     deadline: Option<Instant>,
 }
 
@@ -68,6 +70,7 @@ impl<S: Shard> Hosted<S> {
             effects: Effects::default(),
             append_failure: None,
             backoff_ms: RELOAD_BACKOFF_MS,
+            other_shards_bytes: 0,
             deadline: None,
         }
     }
@@ -82,6 +85,13 @@ impl<S: Shard> Hosted<S> {
 
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.deadline
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match &self.state {
+            State::Active(shard, _) => shard.bytes(),
+            _ => 0,
+        }
     }
 
     pub(super) fn enqueue(&mut self, token: ReplyToken, request: Request) {
@@ -117,7 +127,11 @@ impl<S: Shard> Hosted<S> {
         if let State::Active(shard, _) = &mut self.state
             && let Some(partition) = replicas.partitions().get(self.slot)
         {
-            shard.on_metadata(&context(env, partition), change, &mut self.effects);
+            shard.on_metadata(
+                &context(env, partition, self.other_shards_bytes),
+                change,
+                &mut self.effects,
+            );
         }
     }
 
@@ -137,7 +151,9 @@ impl<S: Shard> Hosted<S> {
         resources: &mut Resources,
         replicas: &mut ReplicaManager,
         env: &mut Env<'_>,
+        all_shards_bytes: usize,
     ) {
+        self.other_shards_bytes = all_shards_bytes - self.bytes();
         let mut replica = Replica {
             replicas,
             env,
@@ -207,7 +223,10 @@ impl<S: Shard> Hosted<S> {
                 std::mem::replace(&mut self.state, State::Opening)
         {
             let partition = replica.partition();
-            shard.on_loaded(&context(replica.env, partition), &mut self.effects);
+            shard.on_loaded(
+                &context(replica.env, partition, self.other_shards_bytes),
+                &mut self.effects,
+            );
             self.state = State::Active(shard, Writer::new(partition.log().end()));
             self.backoff_ms = RELOAD_BACKOFF_MS;
             let event = Event::CoordinatorLoaded {
@@ -236,7 +255,7 @@ impl<S: Shard> Hosted<S> {
             None => {}
         }
         writer.write(replica, &mut self.effects)?;
-        let context = context(replica.env, replica.partition());
+        let context = context(replica.env, replica.partition(), self.other_shards_bytes);
         while let Some((token, request)) = self.queue.pop_first() {
             if writer.is_full()
                 || request.is_write && replica.partition().check_writable(Acks::All).is_err()
@@ -279,11 +298,16 @@ impl<S: Shard> Hosted<S> {
     }
 }
 
-fn context<'broker>(env: &Env<'broker>, partition: &Partition) -> ShardContext<'broker> {
+fn context<'broker>(
+    env: &Env<'broker>,
+    partition: &Partition,
+    other_shards_bytes: usize,
+) -> ShardContext<'broker> {
     ShardContext {
         now: env.io.now,
         image: env.cluster().image(),
         layers: env.cluster().layers(),
         max_record_bytes: max_record_bytes(partition),
+        other_shards_bytes,
     }
 }

@@ -132,8 +132,9 @@ impl<S: Shard> Runtime<S> {
         }
         while let Some(index) = self.dirty.pop_first() {
             self.reconcile(replicas, env, index, false);
+            let bytes: usize = self.shards.values().map(|shard| shard.bytes()).sum();
             if let Some(shard) = self.shards.get_mut(&index) {
-                shard.step(&mut self.resources, replicas, env);
+                shard.step(&mut self.resources, replicas, env, bytes);
             }
         }
         self.deadline = self

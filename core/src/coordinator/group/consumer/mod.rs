@@ -73,6 +73,8 @@ pub(super) struct ConsumerGroup {
     assigned_at: Option<Instant>,
     /// The size at which the group did not fit a classic record.
     oversized_at: Option<usize>,
+    /// Partitions of members removed since the last assignment. Reassigning them is not growth.
+    vacated: usize,
 }
 
 impl ConsumerGroup {
@@ -210,6 +212,7 @@ impl ConsumerGroup {
             self.pending.remove(id);
             if let Some(member) = self.evict(step, id) {
                 self.release_regex(step, &member.metadata.regex);
+                self.vacated += member.target.len();
                 removed = Some(&**id);
             }
         }
@@ -219,6 +222,7 @@ impl ConsumerGroup {
         self.bump_epoch(step, reason, removed);
         if self.is_empty() {
             self.assigned_at = None;
+            self.vacated = 0;
             self.target.timestamp = step.now.wall.as_millis();
             step.write(Key::TargetEpoch, &self.target);
         }

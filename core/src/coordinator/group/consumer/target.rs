@@ -168,7 +168,7 @@ impl ConsumerGroup {
 
         let before: usize = previous.iter().map(|target| target.len()).sum();
         let after: usize = targets.iter().map(Partitions::len).sum();
-        step.check_room(after.saturating_sub(before) * PARTITION_BYTES)?;
+        step.check_room(after.saturating_sub(before + self.vacated) * PARTITION_BYTES)?;
         let mut changes = Vec::new();
         for ((id, member), target) in members.into_iter().zip(targets) {
             if target != member.target {
@@ -187,6 +187,7 @@ impl ConsumerGroup {
             epoch: self.group.epoch,
             timestamp: step.now.wall.as_millis(),
         };
+        self.vacated = 0;
         self.assigned_at = Some(step.now.instant);
         step.write(Key::TargetEpoch, &self.target);
         step.assigned(self.target.epoch, self.len(), assignor.name());

@@ -191,3 +191,14 @@ fn repeated_names_cannot_multiply_a_response() {
         [E::None, E::InvalidRequest]
     );
 }
+
+#[test]
+fn full_broker_reassigns_the_partitions_of_a_member_that_left() {
+    let mut world = World::new(&[]);
+    world.beat(&beat("a", 0, &[])).unwrap();
+    let (epoch, _) = world.beat(&beat("b", 0, &[])).unwrap();
+    world.shard.settings.max_state_bytes = 0;
+    world.call(1, &beat("a", -1, &[]));
+    let (_, partitions) = world.beat(&beat("b", epoch, &[])).unwrap();
+    assert_eq!(partitions, [0, 1, 2, 3]);
+}

@@ -128,6 +128,7 @@ impl World {
             image: &self.image,
             layers: self.image.layers(&self.config, NodeId(1)),
             max_record_bytes: self.max_record_bytes,
+            other_shards_bytes: 0,
         };
         let mut effects = Effects::default();
         run(&mut self.shard, &context, &mut effects);
