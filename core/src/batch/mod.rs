@@ -48,6 +48,7 @@ mod crc;
 mod error;
 mod header;
 mod lookup;
+mod marker;
 mod recompress;
 mod record;
 mod scan;
@@ -71,6 +72,7 @@ pub use header::{
     increment_sequence,
 };
 pub use lookup::{TimestampOffset, first_at_or_after, max_timestamp};
+pub(crate) use marker::Marker;
 pub use recompress::{RecompressError, recompress};
 pub use record::{Headers, OpenError, Record, RecordFault, RecordHeader, RecordIter, Records};
 pub use scan::{BatchIter, BatchView, ScanFault, ScanFaultKind, batch_size};

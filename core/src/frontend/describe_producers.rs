@@ -96,9 +96,9 @@ fn producers(
         producer_id,
         producer_epoch: entry.epoch.into(),
         last_sequence: entry.last().last_sequence,
-        last_timestamp: entry.last().timestamp,
-        coordinator_epoch: -1,
-        current_txn_start_offset: -1,
+        last_timestamp: entry.last_timestamp(),
+        coordinator_epoch: entry.coordinator_epoch,
+        current_txn_start_offset: entry.transaction_start.unwrap_or(-1),
         ..ProducerState::default()
     });
     Ok(states.collect())

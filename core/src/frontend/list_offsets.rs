@@ -31,6 +31,8 @@ const CONSUMER: i32 = -1;
 /// Whoever looks at a replica for its own sake: one that does not lead answers, too.
 const DEBUGGING: i32 = -2;
 
+const READ_COMMITTED: i8 = 1;
+
 /// The leader epoch of a client that knows none; anything lower is as stale as an old epoch.
 const NO_EPOCH: i32 = -1;
 
@@ -46,6 +48,7 @@ const EARLIEST_PENDING_UPLOAD_SINCE: i16 = 11;
 struct Pending {
     call: Call,
     is_consumer: bool,
+    is_read_committed: bool,
     response: ListOffsetsResponseData,
     waiting: usize,
 }
@@ -122,7 +125,7 @@ pub(super) fn execute(
                     services,
                     call,
                     &name,
-                    (wanted, request.replica_id),
+                    (wanted, &request),
                     place,
                     &mut searches,
                 )
@@ -149,6 +152,7 @@ pub(super) fn execute(
         Pending {
             call,
             is_consumer,
+            is_read_committed: request.isolation_level == READ_COMMITTED,
             response,
             waiting,
         },
@@ -198,10 +202,11 @@ fn look_up(
     services: &mut Services<'_>,
     call: Call,
     name: &TopicRef<'_>,
-    (wanted, replica_id): (&ListOffsetsPartition, i32),
+    (wanted, request): (&ListOffsetsPartition, &ListOffsetsRequestData),
     place: impl FnOnce(SlotId) -> Lookup,
     searches: &mut Searches,
 ) -> Result<Option<FoundOffset>, ErrorCode> {
+    let replica_id = request.replica_id;
     let is_consumer = replica_id == CONSUMER;
     // What a version cannot ask is refused wherever it is asked.
     let target = target(wanted.timestamp, call.version)?;
@@ -221,9 +226,12 @@ fn look_up(
     };
     if target == LookupTarget::Latest {
         // What consumers may read, not what the log holds; a follower wants to know that.
-        let offset = partition
+        let mut offset = partition
             .latest_offset(known, is_consumer, planted)
             .map_err(|refusal| not_available(refusal, call.version))?;
+        if is_consumer && request.isolation_level == READ_COMMITTED {
+            offset = partition.last_stable_offset();
+        }
         return Ok(Some(FoundOffset {
             offset,
             timestamp: -1,
@@ -274,6 +282,10 @@ pub(super) fn on_found(
             Ok(found) if !pending.is_consumer => fill(place, found.unwrap_or(NOTHING)),
             Ok(found) => {
                 let partition = services.partitions.get(lookup.slot);
+                let stable = partition.map_or(0, Partition::last_stable_offset);
+                let found = found.filter(|found| {
+                    !pending.is_read_committed || found.offset < stable || found.timestamp < 0
+                });
                 match visible(partition, found, pending.call.version, services.planted) {
                     Ok(found) => fill(place, found),
                     Err(code) => place.error_code = code.code(),

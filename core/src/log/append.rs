@@ -1,7 +1,7 @@
 //! Appending: offsets, rolls, the write, and taking back what could not be written.
 
 use crate::{
-    batch::BatchHeader,
+    batch::{BatchHeader, Marker},
     event::{Event, OfflineReason},
     ids::{Epoch, Offset},
     planted::Planted,
@@ -120,15 +120,17 @@ impl Log {
         if self.epochs.assign(facts.epoch, facts.base) {
             self.write_epochs(cx);
         }
+        let header = BatchHeader::read(&batch.head).ok();
+        let marker = header.and_then(|header| Marker::read(header, &batch.body));
         let data = WriteData {
             head,
             body: batch.body,
             leaves_reserve: self.config.leaves_reserve,
         };
         self.submit_batch(cx, at, &facts, data);
-        if tracks_producer && let Ok(header) = BatchHeader::read(&batch.head) {
+        if tracks_producer && let Some(header) = header {
             let (producers, _, mut io) = self.side_files(cx);
-            producers.on_append(&mut io, header);
+            producers.on_append(&mut io, header, marker);
         }
         Ok(Appended {
             base_offset: facts.base,

@@ -250,6 +250,7 @@ impl Log {
     /// Takes note that records below an offset are never cut off again.
     pub fn settle_below(&mut self, offset: Offset) {
         self.kept.settle(offset);
+        self.producers.on_high_watermark(offset);
     }
 
     /// Swaps the settings; they hold from the next decision on.

@@ -42,7 +42,7 @@ impl Sender {
             replica_epoch: request.replica_epoch,
             least_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
             most_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
-            is_read_committed: request.isolation_level == READ_COMMITTED,
+            is_read_committed: request.isolation_level == READ_COMMITTED && request.replica_id < 0,
             rack: request.rack_id.as_str().to_owned(),
         }
     }
@@ -296,6 +296,7 @@ impl Fetching {
             self.is_telling = true;
             return Ok(None);
         }
+        let limit = place.isolate(partition, limit);
         Ok(Some((limit, partition.high_watermark())))
     }
 
@@ -329,7 +330,17 @@ impl Fetching {
             .ok()
             .and_then(|slot| services.partitions.get(slot));
         match result {
-            Ok(FetchSlice { parts, size, .. }) => {
+            Ok(FetchSlice {
+                parts,
+                size,
+                next_offset,
+                ..
+            }) => {
+                if size > 0
+                    && let Err(code) = place.list_aborted(partition, next_offset)
+                {
+                    return self.refuse(code);
+                }
                 if let Some(partition) = partition {
                     place.set_positions(partition);
                     // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
@@ -404,6 +415,7 @@ impl Fetching {
         let Ok(FetchGrant::Read { limit }) = partition.check_fetch(&claim, planted) else {
             return true;
         };
+        let limit = self.places[at].isolate(partition, limit);
         self.places[at].set_positions(partition);
         if self.least() <= 1 && claim.fetch_offset < limit {
             // Any record will do: the next round reads it.

@@ -27,7 +27,7 @@ use crate::{
     replication::{SessionError, SessionRequest, SlotId},
 };
 
-/// Only decided transactions are to be read; the answer then lists the aborted ones, of which there are none yet.
+/// Only decided transactions are to be read; the answer then lists the aborted ones.
 const READ_COMMITTED: i8 = 1;
 /// All records are to be read.
 const READ_UNCOMMITTED: i8 = 0;

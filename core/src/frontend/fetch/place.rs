@@ -4,7 +4,9 @@ use super::Key;
 use crate::{
     frontend::Services,
     ids::Epoch,
-    protocol::{EpochEndOffset, ErrorCode, FetchPartition, FetchPartitionResponse},
+    protocol::{
+        AbortedTransaction, EpochEndOffset, ErrorCode, FetchPartition, FetchPartitionResponse,
+    },
     replication::{EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId},
     storage::Part,
 };
@@ -22,6 +24,7 @@ pub(super) struct Place {
     pub(super) limit: i64,
     /// Whether the follower's position was recorded.
     pub(super) is_noted: bool,
+    is_read_committed: bool,
 }
 
 impl Place {
@@ -40,6 +43,7 @@ impl Place {
             bytes: 0,
             limit: 0,
             is_noted: false,
+            is_read_committed,
         };
         match slot {
             Ok(_) if is_read_committed => place.response.aborted_transactions = Some(Vec::new()),
@@ -65,9 +69,44 @@ impl Place {
         }
     }
 
+    /// Lowers a read limit to the last stable offset under `read_committed`.
+    pub(super) fn isolate(&self, partition: &Partition, limit: i64) -> i64 {
+        if self.is_read_committed {
+            limit.min(partition.last_stable_offset())
+        } else {
+            limit
+        }
+    }
+
+    /// Lists the aborted transactions of the records below `end`. Fails if the log has dropped them since the read began.
+    pub(super) fn list_aborted(
+        &mut self,
+        partition: Option<&Partition>,
+        end: i64,
+    ) -> Result<(), ErrorCode> {
+        if !self.is_read_committed {
+            return Ok(());
+        }
+        let log = partition
+            .map(Partition::log)
+            .filter(|log| log.is_open())
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if self.wanted.fetch_offset < log.start() {
+            return Err(ErrorCode::OffsetOutOfRange);
+        }
+        let aborted = log
+            .aborted_transactions(self.wanted.fetch_offset, end)
+            .map(|aborted| AbortedTransaction {
+                producer_id: aborted.producer_id,
+                first_offset: aborted.first_offset,
+            });
+        self.response.aborted_transactions = Some(aborted.collect());
+        Ok(())
+    }
+
     pub(super) fn set_positions(&mut self, partition: &Partition) {
         self.response.high_watermark = partition.high_watermark();
-        self.response.last_stable_offset = partition.high_watermark();
+        self.response.last_stable_offset = partition.last_stable_offset();
         self.response.log_start_offset = partition.log().start();
     }
 
@@ -100,6 +139,7 @@ impl Place {
         let Ok(FetchGrant::Read { limit }) = grant else {
             return true;
         };
+        let limit = self.isolate(partition, limit);
         let positions = (limit, partition.high_watermark(), partition.log().start());
         let response = &self.response;
         positions

@@ -46,6 +46,7 @@ impl Refusal {
     pub(super) fn of_sequence(error: SequenceError, log_start: i64) -> Self {
         let code = match error {
             SequenceError::StaleEpoch { .. } => ErrorCode::InvalidProducerEpoch,
+            SequenceError::OpenTransaction => ErrorCode::InvalidTxnState,
             SequenceError::OutOfOrder { .. } => ErrorCode::OutOfOrderSequenceNumber,
         };
         Self {

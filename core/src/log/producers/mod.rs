@@ -1,14 +1,17 @@
-//! The state of idempotent producers, kept in step with the log on every replica.
+//! The state of idempotent and transactional producers, kept in step with the log on every replica.
 //!
 //! An append updates the table and a failed write rolls it back. Opening or truncating the log reloads it from the latest valid
 //! snapshot and the batches after it. A log that never had a producer id has no producer files and reloads nothing.
 
+mod aborted;
 mod replay;
 mod snapshot;
 mod store;
 mod table;
 #[cfg(test)]
 pub(crate) mod tests;
+mod transactions;
+mod unstable;
 
 use std::collections::VecDeque;
 
@@ -17,15 +20,16 @@ use super::{
     side_files::{Failure, Io},
 };
 use crate::{
-    batch::BatchHeader,
+    batch::{BatchHeader, Marker},
     event::Event,
     ids::Offset,
     planted::Planted,
     storage::{Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
 };
+use aborted::{AbortedIndex, Digest, IndexFile};
 use replay::Replay;
-use store::{SnapshotStore, snapshot_path};
-use table::{CachedBatch, PRODUCERS_MAX, ProducerEntry};
+use store::{SnapshotStore, index_path, snapshot_path};
+use table::{PRODUCERS_MAX, ProducerEntry};
 pub(crate) use table::{ProducerTable, SequenceError, Sequenced};
 
 /// A snapshot is taken after this many bytes, which bounds the replay.
@@ -48,6 +52,8 @@ enum Loading {
     /// Waits until stale snapshots are removed.
     Removal,
     Snapshot(Offset, ReadFile),
+    /// Reads the last of the snapshot's remaining index files.
+    Index(Offset, Vec<Digest>, ReadFile),
     Replay(Replay),
 }
 
@@ -55,6 +61,7 @@ enum Loading {
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     table: ProducerTable,
+    aborted: AbortedIndex,
     rollbacks: VecDeque<Rollback>,
     store: SnapshotStore,
     bytes_since_snapshot: usize,
@@ -98,21 +105,29 @@ impl Producers {
     /// Takes a batch that recovery found past the recovery point.
     pub(super) fn on_recovered(&mut self, batch: &[u8]) {
         if let Ok(header) = BatchHeader::read(batch)
-            && is_sequenced(header)
+            && is_tracked(header)
         {
             self.store.note_batch(header.base_offset());
         }
     }
 
     /// Applies a batch whose write was submitted.
-    pub(super) fn on_append(&mut self, io: &mut Io<'_>, header: BatchHeader<'_>) {
+    pub(super) fn on_append(
+        &mut self,
+        io: &mut Io<'_>,
+        header: BatchHeader<'_>,
+        marker: Option<Marker>,
+    ) {
         let offset = header.base_offset();
         if self.bytes_since_snapshot >= SNAPSHOT_INTERVAL_BYTES {
             self.take_snapshot(offset);
         }
-        if is_sequenced(header) {
+        if is_tracked(header) {
             self.store.note_batch(offset);
-            let previous = apply(&mut self.table, header, io.now_ms);
+            let previous = self.table.get(header.producer_id()).copied();
+            if let Some(aborted) = self.table.apply(header, marker, io.now_ms) {
+                self.aborted.push(segment_of(io.segments, offset), aborted);
+            }
             self.rollbacks.push_back(Rollback {
                 offset,
                 producer_id: header.producer_id(),
@@ -140,6 +155,8 @@ impl Producers {
         for rollback in self.rollbacks.drain(kept..).rev() {
             self.table.restore(rollback.producer_id, rollback.previous);
         }
+        self.table.unstable.roll_back(end);
+        self.aborted.retain(0, end);
         if self.store.cancel_above(end) {
             self.bytes_since_snapshot += CHECKPOINT_BYTES_MIN;
         }
@@ -148,8 +165,19 @@ impl Producers {
     /// Queues a snapshot at the log end, unless nothing was appended since the last one.
     pub(super) fn take_snapshot(&mut self, end: Offset) {
         if std::mem::take(&mut self.bytes_since_snapshot) > 0 {
-            self.store.queue(end, snapshot::encode(&self.table));
+            self.queue_snapshot(end);
         }
+    }
+
+    fn queue_snapshot(&mut self, end: Offset) {
+        let index: Vec<Digest> = self.aborted.files().iter().map(IndexFile::digest).collect();
+        self.store.prune_indexes(&self.aborted);
+        self.store
+            .queue(end, snapshot::encode(&self.table, &index), &self.aborted);
+    }
+
+    pub(super) fn on_high_watermark(&mut self, offset: Offset) {
+        self.table.unstable.on_high_watermark(offset);
     }
 
     pub(super) fn checkpoint(&mut self, end: Offset, is_closing: bool) {
@@ -163,8 +191,10 @@ impl Producers {
     pub(super) fn on_segments_deleted(&mut self, remaining: &[Segment], end: Offset) {
         self.store.prune(remaining);
         let first = remaining.first().map(|segment| segment.base);
+        self.aborted.drop_files_below(first.unwrap_or(end));
+        self.store.prune_indexes(&self.aborted);
         if self.is_used() && self.store.latest().max(self.store.pending()) < first {
-            self.store.queue(end, snapshot::encode(&self.table));
+            self.queue_snapshot(end);
         }
     }
 
@@ -200,6 +230,7 @@ impl Producers {
 
     fn reset(&mut self, end: Offset) {
         self.table = ProducerTable::default();
+        self.aborted = AbortedIndex::default();
         self.rollbacks.clear();
         self.bytes_since_snapshot = 0;
         self.store.cancel_above(end);
@@ -213,6 +244,11 @@ impl Producers {
             .is_some_and(|rollback| rollback.offset < written_end)
         {
             self.rollbacks.pop_front();
+        }
+        if io.planted.has(Planted::B52)
+            && let Some(first) = io.segments.first()
+        {
+            self.table.retain(|entry| entry.last_offset() >= first.base);
         }
         self.store.poll(io, written_end);
         if let Some(&(Loading::Removal, end)) = self.loading.as_deref()
@@ -231,6 +267,27 @@ impl Producers {
         }
     }
 
+    /// Reads the next index file of the snapshot at `offset`, or starts the replay after the last one.
+    fn load_index(&mut self, io: &mut Io<'_>, offset: Offset, remaining: Vec<Digest>, end: Offset) {
+        let Some(next) = remaining.last() else {
+            return self.replay(io, offset, end);
+        };
+        let read = ReadFile::start(
+            io.storage,
+            io.owner,
+            index_path(io.dir, next.base),
+            aborted::FILE_BYTES_MAX,
+        );
+        self.loading = Some(Box::new((Loading::Index(offset, remaining, read), end)));
+    }
+
+    /// Falls back to the snapshot before the one at `offset`.
+    fn discard_snapshot(&mut self, offset: Offset, end: Offset) {
+        self.reset(end);
+        self.store.remove_if(|other| other == offset);
+        self.loading = Some(Box::new((Loading::Removal, end)));
+    }
+
     fn replay(&mut self, io: &mut Io<'_>, from: Offset, end: Offset) {
         let is_needed = from < end && !io.planted.has(Planted::B53);
         self.loading = is_needed.then(|| Box::new((Loading::Replay(Replay::start(io, from)), end)));
@@ -239,7 +296,9 @@ impl Producers {
     pub(super) fn awaits(&self, id: OpId) -> bool {
         self.store.awaits(id)
             || match self.loading.as_deref() {
-                Some((Loading::Snapshot(_, read), _)) => read.awaits(id),
+                Some((Loading::Snapshot(_, read) | Loading::Index(_, _, read), _)) => {
+                    read.awaits(id)
+                }
                 Some((Loading::Replay(replay), _)) => replay.awaits(id),
                 Some((Loading::Removal, _)) | None => false,
             }
@@ -261,26 +320,48 @@ impl Producers {
                     Ok(ReadProgress::Content(file)) => snapshot::decode(&file, offset),
                     Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
                 };
-                if let Some(table) = table {
+                if let Some((table, mut index)) = table {
                     self.table = table;
-                    self.replay(io, offset, end);
+                    let first = io.segments.first().map_or(end, |segment| segment.base);
+                    index.retain(|file| file.last_offset >= first);
+                    index.reverse();
+                    self.load_index(io, offset, index, end);
                 } else {
                     io.emit(Event::ProducerSnapshotCorrupt {
                         partition: io.partition.clone(),
                         file: snapshot_path(io.dir, offset),
                     });
-                    self.store.remove_if(|other| other == offset);
-                    self.loading = Some(Box::new((Loading::Removal, end)));
+                    self.discard_snapshot(offset, end);
+                }
+            }
+            Some((Loading::Index(offset, remaining, read), end)) => {
+                let content = match read.on_completion(io.storage, completion) {
+                    Ok(ReadProgress::Pending) => return Ok(()),
+                    Ok(ReadProgress::Content(file)) => Some(file),
+                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
+                };
+                let (offset, mut remaining, end) = (*offset, std::mem::take(remaining), *end);
+                let digest = remaining.pop().expect("its file was read");
+                if content.is_some_and(|content| self.aborted.load(digest, &content)) {
+                    self.store.on_index_loaded(digest);
+                    self.load_index(io, offset, remaining, end);
+                } else {
+                    self.store.on_index_invalid(digest.base);
+                    self.discard_snapshot(offset, end);
                 }
             }
             Some((Loading::Replay(replay), _)) => {
-                let now_ms = io.now_ms;
-                let is_done = replay.on_completion(io, completion, |header| {
+                let (now_ms, segments) = (io.now_ms, io.segments);
+                let is_done = replay.on_completion(io, completion, |header, body| {
                     self.bytes_since_snapshot = self
                         .bytes_since_snapshot
                         .saturating_add(header.total_size());
-                    if is_sequenced(header) {
-                        apply(&mut self.table, header, now_ms);
+                    if is_tracked(header) {
+                        let marker = Marker::read(header, body);
+                        if let Some(txn) = self.table.apply(header, marker, now_ms) {
+                            self.aborted
+                                .push(segment_of(segments, txn.last_offset), txn);
+                        }
                         self.table.evict();
                     }
                 })?;
@@ -298,23 +379,22 @@ impl Producers {
         self.reset(Offset::MIN);
         let reading = self.loading.take().and_then(|loading| match loading.0 {
             Loading::Removal => None,
-            Loading::Snapshot(_, read) => Some(read.file()),
+            Loading::Snapshot(_, read) | Loading::Index(_, _, read) => Some(read.file()),
             Loading::Replay(replay) => Some(replay.file()),
         });
         [self.store.abandon(), reading]
     }
 }
 
-/// Control batches have a producer id but no sequence.
-fn is_sequenced(header: BatchHeader<'_>) -> bool {
-    header.has_producer_id() && header.base_sequence() >= 0
+/// Markers and transactional offset commits have a producer id but no sequence.
+fn is_tracked(header: BatchHeader<'_>) -> bool {
+    header.has_producer_id()
+        && (header.base_sequence() >= 0 || header.attributes().is_transactional())
 }
 
-fn apply(table: &mut ProducerTable, header: BatchHeader<'_>, now_ms: i64) -> Option<ProducerEntry> {
-    table.push(
-        header.producer_id(),
-        header.producer_epoch(),
-        CachedBatch::of(header),
-        now_ms,
-    )
+fn segment_of(segments: &[Segment], offset: Offset) -> Offset {
+    let after = segments.partition_point(|segment| segment.base <= offset);
+    segments[..after]
+        .last()
+        .map_or(offset, |segment| segment.base)
 }

@@ -1,7 +1,7 @@
 //! Reads the batches from an offset to the log end, one chunk at a time.
 
 use crate::{
-    batch::BatchHeader,
+    batch::{BatchHeader, HEADER_SIZE},
     ids::Offset,
     log::{
         scan::{Chain, Found, crc_fits, look},
@@ -77,7 +77,7 @@ impl Replay {
         &mut self,
         io: &mut Io<'_>,
         completion: Completion,
-        apply: impl FnMut(BatchHeader<'_>),
+        apply: impl FnMut(BatchHeader<'_>, &[u8]),
     ) -> Result<bool, Failure> {
         let (segment, dir) = (&io.segments[self.segment], io.dir);
         let path = || segment.path(dir, FileKind::Log);
@@ -119,7 +119,7 @@ impl Replay {
         &mut self,
         mut chunk: &[u8],
         segment_size: u32,
-        mut apply: impl FnMut(BatchHeader<'_>),
+        mut apply: impl FnMut(BatchHeader<'_>, &[u8]),
     ) -> Option<u32> {
         let is_complete = u32::try_from(chunk.len()) == Ok(self.requested);
         while self.position < segment_size {
@@ -134,7 +134,7 @@ impl Replay {
                 return None;
             }
             if facts.last >= self.from {
-                apply(header);
+                apply(header, &batch[HEADER_SIZE..]);
             }
             self.from_index = false;
             self.position += facts.size;

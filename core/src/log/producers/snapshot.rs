@@ -2,11 +2,17 @@
 //!
 //! Kafka writes only a producer's last batch, and its reader keeps the last entry of each producer id. We write the whole window,
 //! oldest first: the file stays valid for Kafka, and all five batches survive a restart.
+//!
+//! Entries with a negative producer id and no batch carry the `.txnindex` digests and the markers above the high watermark.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
-use super::table::{CachedBatch, ProducerTable};
-use crate::{batch::NO_SEQUENCE, ids::Offset, log::checksummed};
+use super::{
+    aborted::Digest,
+    table::{CachedBatch, ProducerTable},
+    unstable::Unreplicated,
+};
+use crate::{ids::Offset, log::checksummed};
 
 const ENTRY_BYTES: usize = 46;
 
@@ -17,18 +23,15 @@ pub(super) const FILE_BYTES_MAX: u32 = 16 << 20;
 const SKEW_MS_MAX: u64 = 1_000;
 
 const NO_OFFSET: Offset = -1;
-const NO_COORDINATOR_EPOCH: i32 = -1;
+const INDEX_FILE: i64 = -1;
+const UNREPLICATED: i64 = -2;
 
-pub(super) fn encode(table: &ProducerTable) -> Bytes {
+pub(super) fn encode(table: &ProducerTable, index: &[Digest]) -> Bytes {
     let mut out: Vec<u8> = Vec::new();
     for (id, entry) in table.iter() {
         let is_skewed = entry.appended_ms.abs_diff(entry.last().timestamp) > SKEW_MS_MAX;
-        let append_time = is_skewed.then_some(CachedBatch {
-            last_sequence: NO_SEQUENCE,
-            offset_delta: 0,
-            last_offset: NO_OFFSET,
-            timestamp: entry.appended_ms,
-        });
+        let append_time = (is_skewed || entry.batches().is_empty())
+            .then_some(CachedBatch::none(entry.appended_ms));
         for batch in append_time.iter().chain(entry.batches().iter().rev()) {
             out.put_i64(id);
             out.put_i16(entry.epoch);
@@ -36,39 +39,83 @@ pub(super) fn encode(table: &ProducerTable) -> Bytes {
             out.put_i64(batch.last_offset);
             out.put_i32(batch.offset_delta);
             out.put_i64(batch.timestamp);
-            out.put_i32(NO_COORDINATOR_EPOCH);
-            // The first offset of the open transaction.
-            out.put_i64(NO_OFFSET);
+            out.put_i32(entry.coordinator_epoch);
+            out.put_i64(entry.transaction_start.unwrap_or(NO_OFFSET));
         }
+    }
+    let files = index.iter().map(|file| {
+        (
+            INDEX_FILE,
+            file.entries,
+            file.crc,
+            file.base,
+            file.last_offset,
+        )
+    });
+    let markers = table
+        .unstable
+        .unreplicated
+        .iter()
+        .map(|entry| (UNREPLICATED, 0, 0, entry.first_open, entry.marker));
+    for (kind, entries, crc, first, last) in files.chain(markers) {
+        out.put_i64(kind);
+        out.put_u16(entries);
+        out.put_u32(crc);
+        out.put_i64(NO_OFFSET);
+        out.put_i64(first);
+        out.put_i64(last);
+        out.put_i64(NO_OFFSET);
     }
     checksummed::encode(&out, ENTRY_BYTES)
 }
 
 /// Parses the snapshot taken at `offset`; `None` if it is corrupt.
-pub(super) fn decode(file: &[u8], offset: Offset) -> Option<ProducerTable> {
-    let mut table = ProducerTable::default();
+pub(super) fn decode(file: &[u8], offset: Offset) -> Option<(ProducerTable, Vec<Digest>)> {
+    let (mut table, mut index) = (ProducerTable::default(), Vec::new());
     let mut append_time: Option<(i64, i64)> = None;
     for mut entry in checksummed::decode(file, ENTRY_BYTES)? {
-        let (id, epoch) = (entry.get_i64(), entry.get_i16());
+        let id = entry.get_i64();
+        if id < 0 {
+            let (entries, crc, _) = (entry.get_u16(), entry.get_u32(), entry.get_i64());
+            let (first, last) = (entry.get_i64(), entry.get_i64());
+            match id {
+                INDEX_FILE => index.push(Digest {
+                    base: first,
+                    last_offset: last,
+                    entries,
+                    crc,
+                }),
+                UNREPLICATED => table.unstable.unreplicated.push_back(Unreplicated {
+                    marker: last,
+                    first_open: first,
+                }),
+                _ => return None,
+            }
+            continue;
+        }
+        let epoch = entry.get_i16();
         let batch = CachedBatch {
             last_sequence: entry.get_i32(),
             last_offset: entry.get_i64(),
             offset_delta: entry.get_i32(),
             timestamp: entry.get_i64(),
         };
-        if batch.last_offset < 0 {
-            append_time = Some((id, batch.timestamp));
-            continue;
-        }
-        if batch.last_offset >= offset || batch.offset_delta < 0 || batch.base_offset() < 0 {
-            return None;
-        }
         let appended_ms = match append_time {
             Some((producer, time)) if producer == id => time,
             _ => batch.timestamp,
         };
-        table.push(id, epoch, batch, appended_ms);
+        if batch.last_offset < 0 {
+            append_time = Some((id, batch.timestamp));
+        } else if batch.last_offset >= offset || batch.offset_delta < 0 || batch.base_offset() < 0 {
+            return None;
+        } else {
+            table.push(id, epoch, batch, appended_ms);
+        }
+        table.touch(id, epoch, appended_ms).coordinator_epoch = entry.get_i32();
+        if let start @ 0.. = entry.get_i64() {
+            table.begin(id, start);
+        }
         table.evict();
     }
-    Some(table)
+    Some((table, index))
 }

@@ -1,9 +1,10 @@
 //! Writes and removes the producer files of a partition directory, one operation at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::aborted::{AbortedIndex, Digest};
 use crate::{
     ids::Offset,
     log::{
@@ -15,14 +16,21 @@ use crate::{
 
 const SNAPSHOT: &str = ".snapshot";
 const MARKER: &str = ".producers";
+const INDEX: &str = ".txnindex";
 const TEMPORARY: &str = "producer-snapshot.tmp";
 
 pub(super) fn snapshot_path(dir: &FilePath, offset: Offset) -> FilePath {
     dir.join(&format!("{offset:020}{SNAPSHOT}"))
 }
 
+pub(super) fn index_path(dir: &FilePath, base: Offset) -> FilePath {
+    dir.join(&format!("{base:020}{INDEX}"))
+}
+
 #[derive(Debug)]
 enum Task {
+    Index(Digest, AtomicFile),
+    RemoveIndex(OpId),
     Marker(Offset, AtomicFile),
     Snapshot(Offset, AtomicFile),
     Remove(Offset, OpId),
@@ -41,6 +49,11 @@ pub(super) struct SnapshotStore {
     snapshots: BTreeSet<Offset>,
     /// The next snapshot. It waits until the log is written up to its offset.
     queued: Option<(Offset, Bytes)>,
+    /// The index files that must be durable before the queued snapshot.
+    queued_indexes: Vec<(Digest, Bytes)>,
+    /// The index files on disk, with their content if it is known.
+    indexes: BTreeMap<Offset, Option<Digest>>,
+    indexes_to_remove: Vec<Offset>,
     to_remove: BTreeSet<Offset>,
     needs_dir_sync: bool,
     task: Option<Box<Task>>,
@@ -51,6 +64,8 @@ impl SnapshotStore {
         for (offset, suffix) in listing.iter().filter_map(|entry| parse_name(&entry.name)) {
             if suffix == SNAPSHOT {
                 self.snapshots.insert(offset);
+            } else if suffix == INDEX {
+                self.indexes.insert(offset, None);
             } else if suffix == MARKER {
                 self.note_batch(offset);
             }
@@ -85,8 +100,37 @@ impl SnapshotStore {
     }
 
     /// Queues a snapshot, replacing one that has not started.
-    pub(super) fn queue(&mut self, offset: Offset, content: Bytes) {
+    pub(super) fn queue(&mut self, offset: Offset, content: Bytes, aborted: &AbortedIndex) {
         self.queued = Some((offset, content));
+        let changed = aborted
+            .files()
+            .iter()
+            .map(|file| (file.digest(), file))
+            .filter(|(digest, _)| self.indexes.get(&digest.base) != Some(&Some(*digest)));
+        self.queued_indexes = changed
+            .map(|(digest, file)| (digest, file.content()))
+            .collect();
+    }
+
+    pub(super) fn on_index_loaded(&mut self, digest: Digest) {
+        self.indexes.insert(digest.base, Some(digest));
+    }
+
+    pub(super) fn on_index_invalid(&mut self, base: Offset) {
+        self.indexes.insert(base, None);
+    }
+
+    /// Removes the index files that `aborted` no longer has.
+    pub(super) fn prune_indexes(&mut self, aborted: &AbortedIndex) {
+        let stale = self
+            .indexes
+            .extract_if(.., |base, _| !aborted.has_file(*base));
+        self.indexes_to_remove.extend(stale.map(|(base, _)| base));
+    }
+
+    /// Returns whether a [`Self::sync_removals`] has yet to finish.
+    pub(super) fn is_syncing_removals(&self) -> bool {
+        self.needs_dir_sync || matches!(self.task.as_deref(), Some(Task::SyncDir(_)))
     }
 
     /// Drops the queued snapshot if it is past `end`, and returns whether it did.
@@ -144,8 +188,10 @@ impl SnapshotStore {
 
     pub(super) fn awaits(&self, id: OpId) -> bool {
         self.task.as_deref().is_some_and(|task| match task {
-            Task::Marker(_, file) | Task::Snapshot(_, file) => file.awaits(id),
-            Task::Remove(_, op) | Task::SyncDir(op) => *op == id,
+            Task::Marker(_, file) | Task::Snapshot(_, file) | Task::Index(_, file) => {
+                file.awaits(id)
+            }
+            Task::Remove(_, op) | Task::RemoveIndex(op) | Task::SyncDir(op) => *op == id,
         })
     }
 
@@ -166,6 +212,18 @@ impl SnapshotStore {
         } else if std::mem::take(&mut self.needs_dir_sync) {
             let (files, dirs) = (Vec::new(), vec![io.dir.clone()]);
             Task::SyncDir(io.submit(FileOp::Sync { files, dirs }))
+        } else if let Some(base) = self.indexes_to_remove.pop() {
+            let path = index_path(io.dir, base);
+            Task::RemoveIndex(io.submit(FileOp::Remove { path }))
+        } else if self.pending().is_some_and(|offset| offset <= written_end)
+            && let Some((digest, content)) = self.queued_indexes.pop()
+        {
+            let (path, temporary) = (index_path(io.dir, digest.base), io.dir.join(TEMPORARY));
+            self.indexes.insert(digest.base, None);
+            Task::Index(
+                digest,
+                AtomicFile::start_under(io.storage, io.owner, path, temporary, content),
+            )
         } else if let Some((offset, content)) =
             self.queued.take_if(|(offset, _)| *offset <= written_end)
         {
@@ -201,6 +259,17 @@ impl SnapshotStore {
                 // A skipped snapshot costs a longer replay.
                 Written::Durable | Written::NoSpace => {}
             },
+            Task::Index(digest, file) => match io.advance(file, completion)? {
+                Written::Pending => self.task = Some(task),
+                Written::Durable => {
+                    self.indexes
+                        .entry(digest.base)
+                        .and_modify(|known| *known = Some(*digest));
+                }
+                Written::NoSpace => self.queued = None,
+            },
+            // A leftover file is harmless: it only counts if a snapshot lists its digest.
+            Task::RemoveIndex(_) => {}
             Task::Remove(offset, _) => {
                 if let Err(fault) = completion.result
                     && fault.kind != FaultKind::NotFound
@@ -220,8 +289,10 @@ impl SnapshotStore {
     /// Abandons the running task and returns its open file.
     pub(super) fn abandon(&mut self) -> Option<FileId> {
         match *self.task.take()? {
-            Task::Marker(_, file) | Task::Snapshot(_, file) => file.open_file(),
-            Task::Remove(..) | Task::SyncDir(_) => None,
+            Task::Marker(_, file) | Task::Snapshot(_, file) | Task::Index(_, file) => {
+                file.open_file()
+            }
+            Task::Remove(..) | Task::RemoveIndex(_) | Task::SyncDir(_) => None,
         }
     }
 }

@@ -1,11 +1,13 @@
-//! The epoch and the last five batches of each producer of a partition.
+//! The epoch, the open transaction and the last five batches of each producer of a partition.
 
 use std::collections::BTreeMap;
 
+use super::{aborted::AbortedTxn, unstable::Unstable};
 use crate::{
-    batch::{BatchHeader, NO_PRODUCER_EPOCH, increment_sequence},
+    batch::{BatchHeader, Marker, NO_PRODUCER_EPOCH, NO_SEQUENCE, increment_sequence},
     ids::Offset,
     planted::{Planted, PlantedSet},
+    protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
 };
 
 /// Batches remembered per producer. Clients keep at most this many in flight.
@@ -24,6 +26,16 @@ pub(crate) struct CachedBatch {
 }
 
 impl CachedBatch {
+    /// Stands in for the last batch of a producer that has none.
+    pub(super) const fn none(timestamp: i64) -> Self {
+        Self {
+            last_sequence: NO_SEQUENCE,
+            offset_delta: 0,
+            last_offset: -1,
+            timestamp,
+        }
+    }
+
     pub(super) fn of(header: BatchHeader<'_>) -> Self {
         Self {
             last_sequence: header.last_sequence(),
@@ -38,18 +50,36 @@ impl CachedBatch {
     }
 }
 
-/// One producer. It has at least one batch.
+/// One producer. It has no batch if a marker started its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerEntry {
     pub(crate) epoch: i16,
     /// The broker's wall time at the last append. Expiry ignores record timestamps, which may be arbitrarily old.
     pub(super) appended_ms: i64,
+    /// The coordinator epoch of the last marker, or -1.
+    pub(crate) coordinator_epoch: i32,
+    /// The first offset of the open transaction.
+    pub(crate) transaction_start: Option<Offset>,
+    /// The offset of the last marker since the snapshot was loaded, or -1.
+    pub(crate) marker_offset: Offset,
     len: u8,
     /// Newest first.
     batches: [CachedBatch; WINDOW],
 }
 
 impl ProducerEntry {
+    pub(crate) const fn last_timestamp(&self) -> i64 {
+        if self.len == 0 || self.marker_offset > self.last().last_offset {
+            self.appended_ms
+        } else {
+            self.last().timestamp
+        }
+    }
+
+    pub(super) fn last_offset(&self) -> Offset {
+        self.last().last_offset.max(self.marker_offset)
+    }
+
     pub(crate) const fn last(&self) -> &CachedBatch {
         &self.batches[0]
     }
@@ -78,12 +108,15 @@ pub(crate) enum SequenceError {
     StaleEpoch { epoch: i16, current: i16 },
     #[error("out of order sequence number {sequence}, expected {expected}")]
     OutOfOrder { sequence: i32, expected: i32 },
+    #[error("the batch is not transactional, but its producer has an open transaction")]
+    OpenTransaction,
 }
 
 /// Producers by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     entries: BTreeMap<i64, ProducerEntry>,
+    pub(super) unstable: Unstable,
 }
 
 impl ProducerTable {
@@ -93,7 +126,8 @@ impl ProducerTable {
         header: BatchHeader<'_>,
         planted: PlantedSet,
     ) -> Result<Sequenced, SequenceError> {
-        if !header.has_producer_id() {
+        // Markers and the coordinators' batches have no sequence.
+        if !header.has_producer_id() || header.base_sequence() == NO_SEQUENCE {
             return Ok(Sequenced::Next);
         }
         let (epoch, sequence) = (header.producer_epoch(), header.base_sequence());
@@ -119,6 +153,10 @@ impl ProducerTable {
         if current == NO_PRODUCER_EPOCH {
             Ok(Sequenced::UnknownProducer)
         } else if sequence == expected || (planted.has(Planted::B55) && sequence > expected) {
+            let is_open = entry.is_some_and(|entry| entry.transaction_start.is_some());
+            if is_open && !header.attributes().is_transactional() {
+                return Err(SequenceError::OpenTransaction);
+            }
             Ok(Sequenced::Next)
         } else {
             Err(SequenceError::OutOfOrder { sequence, expected })
@@ -130,58 +168,151 @@ impl ProducerTable {
         self.entries.iter().map(|(id, entry)| (*id, entry))
     }
 
-    /// Records a batch without checking it. Returns the previous entry, for [`Self::restore`].
-    pub(super) fn push(
+    pub(crate) fn get(&self, id: i64) -> Option<&ProducerEntry> {
+        self.entries.get(&id)
+    }
+
+    /// Checks the producer epoch and the coordinator epoch of a marker.
+    pub(crate) fn check_marker(
+        &self,
+        marker: &WritableTxnMarker,
+        planted: PlantedSet,
+    ) -> Result<(), ErrorCode> {
+        if marker.producer_id < 0 || marker.producer_epoch < 0 {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let Some(entry) = self.get(marker.producer_id) else {
+            return Ok(());
+        };
+        // A v2 marker bumps the epoch. One with the current epoch is a retry, and must not end the next transaction.
+        let is_retry = marker.transaction_version >= 2
+            && marker.producer_epoch == entry.epoch
+            && entry.epoch < i16::MAX;
+        if marker.producer_epoch < entry.epoch || (is_retry && entry.transaction_start.is_some()) {
+            Err(ErrorCode::InvalidProducerEpoch)
+        } else if is_retry && planted.has(Planted::B60) {
+            Err(ErrorCode::InvalidTxnState)
+        } else if marker.coordinator_epoch < entry.coordinator_epoch && !planted.has(Planted::B65) {
+            Err(ErrorCode::TransactionCoordinatorFenced)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether a replay needs this batch's header to restore a producer's epoch and sequence.
+    pub(crate) fn is_last_batch(&self, header: BatchHeader<'_>) -> bool {
+        self.get(header.producer_id())
+            .is_some_and(|entry| match entry.batches().first() {
+                Some(last) => header.last_offset() == Some(last.last_offset),
+                None => header.attributes().is_control() && header.producer_epoch() == entry.epoch,
+            })
+    }
+
+    /// Records a batch without checking it. Returns the transaction that it aborts.
+    pub(super) fn apply(
         &mut self,
-        id: i64,
-        epoch: i16,
-        batch: CachedBatch,
-        appended_ms: i64,
-    ) -> Option<ProducerEntry> {
-        let empty = ProducerEntry {
+        header: BatchHeader<'_>,
+        marker: Option<Marker>,
+        now_ms: i64,
+    ) -> Option<AbortedTxn> {
+        let (id, epoch, offset) = (
+            header.producer_id(),
+            header.producer_epoch(),
+            header.base_offset(),
+        );
+        if !header.attributes().is_control() {
+            self.push(id, epoch, CachedBatch::of(header), now_ms);
+            if header.attributes().is_transactional() {
+                self.begin(id, offset);
+            }
+            return None;
+        }
+        let entry = self.touch(id, epoch, now_ms);
+        let marker = marker?;
+        entry.coordinator_epoch = marker.coordinator_epoch;
+        entry.marker_offset = offset;
+        let first_offset = entry.transaction_start.take()?;
+        self.unstable.end(first_offset, offset);
+        (!marker.is_commit).then(|| AbortedTxn {
+            producer_id: id,
+            first_offset,
+            last_offset: offset,
+            last_stable_offset: self.unstable.open.first().copied().unwrap_or(offset + 1),
+        })
+    }
+
+    /// Opens a transaction at `offset`, unless the producer has one.
+    pub(super) fn begin(&mut self, id: i64, offset: Offset) {
+        if let Some(entry) = self.entries.get_mut(&id)
+            && entry.transaction_start.is_none()
+        {
+            entry.transaction_start = Some(offset);
+            self.unstable.open.insert(offset);
+        }
+    }
+
+    /// Returns a producer's entry, moved to `epoch`.
+    pub(super) fn touch(&mut self, id: i64, epoch: i16, appended_ms: i64) -> &mut ProducerEntry {
+        let batches = [CachedBatch::none(-1); WINDOW];
+        let entry = self.entries.entry(id).or_insert(ProducerEntry {
             epoch,
             appended_ms,
+            coordinator_epoch: -1,
+            transaction_start: None,
+            marker_offset: -1,
             len: 0,
-            batches: [CachedBatch::default(); WINDOW],
-        };
-        let entry = self.entries.entry(id).or_insert(empty);
-        let previous = (entry.len > 0).then_some(*entry);
+            batches,
+        });
         if entry.epoch != epoch {
-            *entry = empty;
+            (entry.epoch, entry.len, entry.batches) = (epoch, 0, batches);
         }
+        entry.appended_ms = appended_ms;
+        entry
+    }
+
+    pub(super) fn push(&mut self, id: i64, epoch: i16, batch: CachedBatch, appended_ms: i64) {
+        let entry = self.touch(id, epoch, appended_ms);
         entry.batches.copy_within(..WINDOW - 1, 1);
         entry.batches[0] = batch;
         entry.len += u8::from(usize::from(entry.len) < WINDOW);
-        entry.appended_ms = appended_ms;
-        previous
     }
 
     pub(super) fn restore(&mut self, id: i64, previous: Option<ProducerEntry>) {
-        match previous {
+        let undone = match previous {
             Some(entry) => self.entries.insert(id, entry),
             None => self.entries.remove(&id),
         };
+        if let Some(start) = undone.and_then(|entry| entry.transaction_start) {
+            self.unstable.open.remove(&start);
+        }
+        self.unstable
+            .open
+            .extend(previous.and_then(|entry| entry.transaction_start));
     }
 
     /// Removes producers whose last append was at or before `cutoff_ms`.
     pub(super) fn expire(&mut self, cutoff_ms: i64) {
+        self.retain(|entry| entry.appended_ms > cutoff_ms);
+    }
+
+    /// A producer with an open transaction always stays.
+    pub(super) fn retain(&mut self, keep: impl Fn(&ProducerEntry) -> bool) {
         self.entries
-            .retain(|_, entry| entry.appended_ms > cutoff_ms);
+            .retain(|_, entry| entry.transaction_start.is_some() || keep(entry));
     }
 
     /// Enforces [`PRODUCERS_MAX`] and returns the number of producers removed. The least recently active tenth goes at once,
     /// so that appends need not maintain an LRU order.
     pub(super) fn evict(&mut self) -> usize {
         let before = self.entries.len();
-        if before > PRODUCERS_MAX {
-            let mut offsets: Vec<Offset> = self
+        if before > PRODUCERS_MAX + self.unstable.open.len() {
+            let idle = self
                 .entries
                 .values()
-                .map(|entry| entry.last().last_offset)
-                .collect();
-            let (_, oldest_kept, _) = offsets.select_nth_unstable(before / 10);
-            self.entries
-                .retain(|_, entry| entry.last().last_offset >= *oldest_kept);
+                .filter(|entry| entry.transaction_start.is_none());
+            let mut offsets: Vec<Offset> = idle.map(ProducerEntry::last_offset).collect();
+            let (_, newest_evicted, _) = offsets.select_nth_unstable(PRODUCERS_MAX / 10 - 1);
+            self.retain(|entry| entry.last_offset() > *newest_evicted);
         }
         before - self.entries.len()
     }

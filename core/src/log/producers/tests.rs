@@ -2,9 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{
-    PRODUCERS_MAX, ProducerTable, SequenceError, Sequenced, apply, snapshot, table::CachedBatch,
-};
+use super::{PRODUCERS_MAX, ProducerTable, SequenceError, Sequenced, snapshot, table::CachedBatch};
 use crate::{
     batch::{BatchBuilder, BatchHeader, Compression, NewRecord, ProducerState},
     planted::PlantedSet,
@@ -48,7 +46,7 @@ impl Leader {
         if let Sequenced::Duplicate(original) = self.table.check(header, PlantedSet::NONE)? {
             return Ok(original.base_offset());
         }
-        apply(&mut self.table, header, self.now_ms);
+        self.table.apply(header, None, self.now_ms);
         self.end += i64::from(count);
         Ok(header.base_offset())
     }
@@ -93,7 +91,9 @@ fn expiry_counts_from_the_append_even_across_a_snapshot() {
         ..Leader::default()
     };
     leader.produce(0, 0, 1).unwrap();
-    leader.table = snapshot::decode(&snapshot::encode(&leader.table), 1).unwrap();
+    leader.table = snapshot::decode(&snapshot::encode(&leader.table, &[]), 1)
+        .unwrap()
+        .0;
     leader.table.expire(899_999);
     assert_eq!(leader.produce(0, 9, 1), out_of_order(9, 1));
     leader.table.expire(900_000);
@@ -133,7 +133,7 @@ fn snapshot_bytes_are_frozen() {
     };
     leader.produce(3, 0, 2).unwrap();
     leader.produce(3, 2, 1).unwrap();
-    let file = snapshot::encode(&leader.table);
+    let file = snapshot::encode(&leader.table, &[]);
     let hex: String = file.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
@@ -147,7 +147,7 @@ fn snapshot_bytes_are_frozen() {
             "00000000000000000003e8ffffffffffffffffffffffff"
         )
     );
-    assert_eq!(snapshot::decode(&file, 3), Some(leader.table));
+    assert_eq!(snapshot::decode(&file, 3), Some((leader.table, vec![])));
 }
 
 #[test]
@@ -159,8 +159,8 @@ fn corrupt_snapshots_are_detected() {
     for sequence in 0..7 {
         leader.produce(3, sequence, 1).unwrap();
     }
-    let file = snapshot::encode(&leader.table);
-    assert_eq!(snapshot::decode(&file, 7), Some(leader.table));
+    let file = snapshot::encode(&leader.table, &[]);
+    assert_eq!(snapshot::decode(&file, 7), Some((leader.table, vec![])));
     assert_eq!(snapshot::decode(&file, 6), None);
     for at in 0..file.len() {
         let mut flipped = file.to_vec();

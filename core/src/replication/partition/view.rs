@@ -51,6 +51,12 @@ impl Partition {
         self.high_watermark
     }
 
+    /// Returns up to where `read_committed` consumers may read, exclusive.
+    #[must_use]
+    pub fn last_stable_offset(&self) -> Offset {
+        self.log.last_stable_offset(self.high_watermark)
+    }
+
     /// Returns the epoch in which this broker leads; `None` if it does not.
     #[must_use]
     pub fn leader_epoch(&self) -> Option<Epoch> {
