@@ -38,6 +38,12 @@ pub(super) const fn is_coordinator_lost(error: ErrorCode) -> bool {
     )
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(super) enum KeyType {
+    Group,
+    Transaction,
+}
+
 pub(super) fn find_coordinator<T>(
     network: &mut Network<T>,
     now: Instant,
@@ -45,19 +51,33 @@ pub(super) fn find_coordinator<T>(
     tag: T,
     group: &str,
 ) -> Result<(), RequestError> {
-    // A broker without group support would return COORDINATOR_NOT_AVAILABLE forever.
-    if network.version(peer, ApiKey::JoinGroup, i16::MAX).is_none() {
-        return Err(RequestError::Unsupported(ApiKey::JoinGroup));
+    find_coordinator_of(network, now, peer, tag, (KeyType::Group, group))
+}
+
+pub(super) fn find_coordinator_of<T>(
+    network: &mut Network<T>,
+    now: Instant,
+    peer: Peer,
+    tag: T,
+    (key_type, key): (KeyType, &str),
+) -> Result<(), RequestError> {
+    let (code, api) = match key_type {
+        KeyType::Group => (0, ApiKey::JoinGroup),
+        KeyType::Transaction => (1, ApiKey::EndTxn),
+    };
+    // A broker without such a coordinator would return COORDINATOR_NOT_AVAILABLE forever.
+    if network.version(peer, api, i16::MAX).is_none() {
+        return Err(RequestError::Unsupported(api));
     }
-    if i16::try_from(group.len()).is_err() {
+    if i16::try_from(key.len()).is_err() {
         return Err(RequestError::Unencodable(ApiKey::FindCoordinator));
     }
     network.request(now, peer, tag, |version| {
-        let request = FindCoordinatorRequestData::default();
+        let request = FindCoordinatorRequestData::default().with_key_type(code);
         if version >= 4 {
-            request.with_coordinator_keys(vec![wire(group)])
+            request.with_coordinator_keys(vec![wire(key)])
         } else {
-            request.with_key(wire(group))
+            request.with_key(wire(key))
         }
     })
 }

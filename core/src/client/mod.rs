@@ -13,6 +13,7 @@ mod boundary;
 mod cluster;
 mod config;
 mod consumer;
+mod coordinator;
 mod extended_admin;
 mod group;
 mod group_requests;
@@ -24,6 +25,7 @@ mod offsets;
 mod producer;
 mod refresh;
 mod request;
+mod transactional;
 
 #[cfg(test)]
 mod tests;
@@ -38,7 +40,7 @@ pub use cluster::{Cluster, PartitionMetadata, TopicMetadata};
 pub use config::ClientConfig;
 pub use consumer::{
     ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent,
-    FetchAnswer, OffsetReset, StartAt,
+    FetchAnswer, IsolationLevel, OffsetReset, StartAt,
 };
 pub use extended_admin::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
@@ -51,3 +53,6 @@ pub use producer::{
     Producer, ProducerConfig, SendError, Sent, murmur2, partition_for_key,
 };
 pub use request::RequestError;
+pub use transactional::{
+    GroupMetadata, TransactionConfig, TransactionError, TransactionEvent, TransactionalProducer,
+};

@@ -36,6 +36,13 @@ impl<T> Network<T> {
         let versions = known(&answer);
         match ErrorCode::from_code(answer.error_code) {
             Some(ErrorCode::None) => {
+                let mut features = answer.finalized_features.iter();
+                if let Some(feature) =
+                    features.find(|feature| feature.name.as_str() == "transaction.version")
+                {
+                    self.transaction_version =
+                        self.transaction_version.max(feature.max_version_level);
+                }
                 if let Some(link) = self.links.get_mut(&peer) {
                     link.negotiated(versions);
                 }

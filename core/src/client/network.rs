@@ -80,6 +80,8 @@ pub(super) struct Network<T> {
     pub(super) config: ClientConfig,
     pub(super) rng: ChaCha8Rng,
     pub(super) cluster: Cluster,
+    /// The highest finalized `transaction.version` that a broker has reported.
+    pub(super) transaction_version: i16,
     pub(super) refresh: Refresh,
     pub(super) links: BTreeMap<Peer, Link<Tag<T>>>,
     by_connection: BTreeMap<ConnectionId, Peer>,
@@ -108,6 +110,7 @@ impl<T> Network<T> {
                 .collect(),
             rng: ChaCha8Rng::seed_from_u64(config.seed),
             cluster: Cluster::default(),
+            transaction_version: 0,
             refresh: Refresh::new(),
             by_connection: BTreeMap::new(),
             outputs: VecDeque::new(),
@@ -121,8 +124,12 @@ impl<T> Network<T> {
 
     /// Gives two unused networks disjoint connection ids, so that one driver serves both. Each ignores the other's inputs.
     pub(super) const fn interleave<U>(&mut self, other: &mut Network<U>) {
-        (self.next_connection, self.connection_step) = (0, 2);
-        (other.next_connection, other.connection_step) = (1, 2);
+        self.number_connections(0, 2);
+        other.number_connections(1, 2);
+    }
+
+    pub(super) const fn number_connections(&mut self, first: u64, step: u64) {
+        (self.next_connection, self.connection_step) = (first, step);
     }
 
     /// Takes one input; the machine then takes the replies and calls [`pump`](Self::pump).

@@ -65,6 +65,17 @@ impl<T> Network<T> {
         } else {
             i16::MAX
         };
+        self.request_up_to(now, peer, tag, cap, build)
+    }
+
+    pub(super) fn request_up_to<R: ClientRequest>(
+        &mut self,
+        now: Instant,
+        peer: Peer,
+        tag: T,
+        cap: i16,
+        build: impl FnOnce(i16) -> R,
+    ) -> Result<(), RequestError> {
         let version = self
             .version(peer, R::API, cap)
             .ok_or(RequestError::Unsupported(R::API))?;

@@ -9,6 +9,7 @@ mod failover;
 mod groups;
 mod running;
 mod slow_broker;
+mod transactions;
 
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use super::{ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerEvent, Position};
+use super::{
+    ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerEvent, Position,
+    isolation::AbortedFilter,
+};
 use crate::{
     batch::{BatchIter, BatchView, Record, Records, ScanFaultKind},
     client::Header,
@@ -21,6 +24,9 @@ pub(super) struct Fetched {
     pub(super) had_bytes: bool,
     pub(super) fetch_offset: Offset,
     pub(super) high_watermark: Offset,
+    /// The end of the partition at this isolation level.
+    pub(super) end: Offset,
+    pub(super) aborted: AbortedFilter,
 }
 
 /// What came of one batch.
@@ -49,7 +55,7 @@ impl Consumer {
             self.drained(&fetched, position);
             return true;
         }
-        match self.step(&fetched, position) {
+        match self.step(&mut fetched, position) {
             Ok(Step::Records(batch, size)) => {
                 self.set_position(&fetched.partition, batch.next_offset);
                 self.events.push_back(ConsumerEvent::Batch(batch));
@@ -88,7 +94,7 @@ impl Consumer {
             self.stop(&fetched.partition, Some(position), fault);
             return;
         }
-        let at_end = position >= fetched.high_watermark;
+        let at_end = position >= fetched.end;
         if at_end && assigned.end_told != Some(position) {
             assigned.end_told = Some(position);
             self.events.push_back(ConsumerEvent::EndOfPartition {
@@ -98,7 +104,7 @@ impl Consumer {
         }
     }
 
-    fn step(&self, fetched: &Fetched, position: Offset) -> Result<Step, ConsumeFault> {
+    fn step(&self, fetched: &mut Fetched, position: Offset) -> Result<Step, ConsumeFault> {
         let mut batches = BatchIter::new(&fetched.bytes, 0);
         if self.config.check_crcs {
             batches = batches.with_crc();
@@ -116,7 +122,8 @@ impl Consumer {
             .next_offset()
             .filter(|_| header.last_offset_delta() >= 0);
         let next = next.ok_or(ConsumeFault::Malformed(crate::batch::RecordFault::Offset))?;
-        if next <= position || header.attributes().is_control() {
+        let is_aborted = fetched.aborted.is_aborted(&batch, next);
+        if is_aborted || next <= position || header.attributes().is_control() {
             return Ok(Step::Skipped(next.max(position), size));
         }
         let records = self.records(&fetched.bytes, &batch, position)?;

@@ -120,7 +120,7 @@ pub enum ConsumerEvent {
         /// The position.
         offset: Offset,
     },
-    /// The position has come to the high watermark.
+    /// The position has come to the high watermark, or under `read_committed` to the last stable offset.
     EndOfPartition {
         /// The partition.
         partition: TopicPartition,

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::{
     ConsumeFault, Consumer, ConsumerEvent, FetchAnswer, Fetched, OffsetReset, Position, Question,
     StartAt,
+    isolation::{AbortedFilter, IsolationLevel},
 };
 use crate::{
     client::network::{Loss, Peer},
@@ -150,6 +151,7 @@ impl Consumer {
             max_wait_ms: wire(self.config.fetch_max_wait_ms),
             min_bytes: wire(self.config.fetch_min_bytes),
             max_bytes: wire(self.config.fetch_max_bytes),
+            isolation_level: self.isolation.code(),
             session_id: 0,
             // "No session, and none wanted" (KIP-227).
             session_epoch: -1,
@@ -232,7 +234,15 @@ impl Consumer {
                 return;
             }
         }
+        let (end, aborted) = match self.isolation {
+            IsolationLevel::ReadUncommitted => (answer.high_watermark, None),
+            IsolationLevel::ReadCommitted => {
+                (answer.last_stable_offset, answer.aborted_transactions)
+            }
+        };
         let fetched = Fetched {
+            end,
+            aborted: AbortedFilter::new(aborted.unwrap_or_default()),
             partition: asked.partition,
             generation: asked.generation,
             had_bytes: !records.is_empty(),

@@ -65,7 +65,8 @@ impl Consumer {
             (&one.partition, known.map(|known| known.leader_epoch), spec)
         });
         let timeout = self.network.config.request_timeout_ms;
-        let request = offsets::request(partitions, timeout);
+        let request =
+            offsets::request(partitions, timeout).with_isolation_level(self.isolation.code());
         for one in &asked {
             if let Some(assigned) = self.assigned.get_mut(&one.partition) {
                 assigned.asked = true;

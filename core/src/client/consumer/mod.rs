@@ -11,7 +11,7 @@
 //!
 //! Batches are unpacked one at a time, when the host takes them: a host that takes none holds back
 //! the consumer, because a partition is not fetched while records of it wait. Records before the
-//! position inside a batch, and control batches, are skipped. Isolation is `read_uncommitted`.
+//! position inside a batch, and control batches, are skipped. So are aborted batches under `read_committed`.
 //! Fetch sessions are not used.
 //!
 //! A topic is known by its id: when it is deleted, its partitions are stopped, and one that is
@@ -22,6 +22,7 @@ mod config;
 mod drain;
 mod event;
 mod fetch;
+mod isolation;
 mod lookup;
 mod topics;
 
@@ -37,6 +38,7 @@ use self::{
 pub use self::{
     config::{ConsumerConfig, OffsetReset},
     event::{ConsumeFault, ConsumedBatch, ConsumedRecord, ConsumerEvent, FetchAnswer, StartAt},
+    isolation::IsolationLevel,
 };
 use super::{
     ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster,
@@ -62,6 +64,7 @@ enum Question {
 #[derive(Debug)]
 pub struct Consumer {
     config: ConsumerConfig,
+    isolation: IsolationLevel,
     network: Network<Question>,
     assigned: BTreeMap<TopicPartition, Assigned>,
     /// Topics as they were when they were first found.
@@ -82,6 +85,7 @@ impl Consumer {
     pub fn new(client: ClientConfig, config: ConsumerConfig) -> Self {
         Self {
             config,
+            isolation: IsolationLevel::default(),
             network: Network::new(client),
             assigned: BTreeMap::new(),
             found: BTreeMap::new(),
@@ -93,6 +97,13 @@ impl Consumer {
             kicked: false,
             now: Instant::ORIGIN,
         }
+    }
+
+    /// Sets `isolation.level`. Call it before the consumer is driven.
+    #[must_use]
+    pub const fn with_isolation_level(mut self, level: IsolationLevel) -> Self {
+        self.isolation = level;
+        self
     }
 
     /// Reads a partition from now on, or goes on elsewhere in it.

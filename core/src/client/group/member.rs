@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{
     GroupConfig, GroupEvent,
     assignor::{self, Assignor, PartitionCounts},
-    coordinator::Coordinator,
 };
 use crate::{
     client::{
         ClientConfig, ClientInput, RequestError,
+        coordinator::Coordinator,
         group_requests::{self, Offsets},
         request::{wire, wire_millis},
     },

@@ -2,7 +2,6 @@
 
 mod api;
 mod assignor;
-mod coordinator;
 mod member;
 mod responses;
 
@@ -10,7 +9,7 @@ pub use self::api::{GroupConfig, GroupEvent};
 use self::member::Member;
 use super::{
     ApiError, ClientConfig, ClientInput, ClientMachine, ClientOutput, ConsumeFault, Consumer,
-    ConsumerConfig, ConsumerEvent, OffsetReset, StartAt,
+    ConsumerConfig, ConsumerEvent, IsolationLevel, OffsetReset, StartAt,
 };
 use crate::{
     ids::{Offset, TopicPartition},
@@ -51,6 +50,13 @@ impl GroupConsumer {
             kicked: true,
             now: Instant::ORIGIN,
         }
+    }
+
+    /// Sets `isolation.level`. Call it before the consumer is driven.
+    #[must_use]
+    pub fn with_isolation_level(mut self, level: IsolationLevel) -> Self {
+        self.consumer = self.consumer.with_isolation_level(level);
+        self
     }
 
     /// Marks the records before `next` as processed. Has no effect unless the member owns the partition.

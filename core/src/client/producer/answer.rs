@@ -108,7 +108,7 @@ impl Producer {
             batch.refusals = batch.refusals.saturating_add(1);
         }
         if error == ErrorCode::MessageTooLarge && batch.records.len() > 1 {
-            match batch.split(self.config.compression) {
+            match batch.split(self.config.compression, self.scope.is_some()) {
                 Some(halves) => {
                     for half in halves {
                         self.put_back(partition.clone(), half);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{
     Acks, Asked, Failure, Outcome, Producer, Request, idempotence::sequencer, queue::Sealed,
+    scope::Scope,
 };
 use crate::{
     client::network::Peer,
@@ -65,6 +66,7 @@ impl Producer {
         for (partition, queue) in &self.queues {
             let idempotent = self.idempotent.as_ref();
             if !queue.can_send(now, ordered)
+                || !self.is_in_scope(partition)
                 || idempotent.is_some_and(|state| {
                     !state.may_send(now, &self.network.cluster, partition, queue)
                 })
@@ -107,6 +109,11 @@ impl Producer {
         } else {
             LAST_VERSION_BY_NAME
         };
+        let cap = self
+            .scope
+            .as_ref()
+            .map_or(cap, Scope::produce_version_max)
+            .min(cap);
         let Some(version) = self.network.version(peer, ApiKey::Produce, cap) else {
             let failure = Failure::Refused(ErrorCode::UnsupportedVersion);
             for (asked, batch) in batches {
@@ -201,6 +208,10 @@ impl Producer {
             });
         }
         ProduceRequestData {
+            transactional_id: self
+                .scope
+                .as_ref()
+                .map(|scope| scope.transactional_id.clone()),
             acks: self.config.acks.code(),
             timeout_ms: i32::try_from(self.network.config.request_timeout_ms).unwrap_or(i32::MAX),
             topic_data: topics.into_values().collect(),

@@ -113,6 +113,15 @@ impl Producer {
         self.idempotent.is_some()
     }
 
+    /// Restarts all sequences in an epoch that the transaction coordinator has assigned.
+    pub(in crate::client) fn start_epoch(&mut self, initial: ProducerState) {
+        assert_eq!(self.records, 0, "an epoch starts between transactions");
+        if let Some(state) = &mut self.idempotent {
+            state.initial = Some(initial);
+            state.sequencers.clear();
+        }
+    }
+
     pub(super) fn request_producer_id(&mut self, now: Instant) {
         let Some(state) = &mut self.idempotent else {
             return;
@@ -197,6 +206,16 @@ impl Producer {
                 continue;
             };
             if !sequencer.is_finished(queue) {
+                continue;
+            }
+            // Only the coordinator bumps a transactional producer's epoch, after the abort that these failures cause.
+            if self.scope.is_some() {
+                in_doubt.extend(
+                    queue
+                        .ready
+                        .drain(..)
+                        .map(|batch| (partition.clone(), batch)),
+                );
                 continue;
             }
             for mut batch in std::mem::take(&mut queue.ready) {

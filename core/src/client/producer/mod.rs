@@ -20,6 +20,7 @@ mod idempotence;
 mod partitioner;
 mod queue;
 mod record;
+mod scope;
 mod sequencer;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,7 @@ use self::{
     idempotence::{IdempotentState, sequencer},
     partitioner::Sticky,
     queue::{Added, Queue, Sealed},
+    scope::Scope,
 };
 use super::{
     ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster,
@@ -78,6 +80,7 @@ pub struct Producer {
     config: ProducerConfig,
     network: Network<Request>,
     idempotent: Option<IdempotentState>,
+    scope: Option<Scope>,
     planted: PlantedSet,
     undecided: BTreeMap<TopicName, VecDeque<Undecided>>,
     sticky: BTreeMap<TopicName, Sticky>,
@@ -106,6 +109,7 @@ impl Producer {
             config,
             network: Network::new(client),
             idempotent: None,
+            scope: None,
             planted: PlantedSet::NONE,
             undecided: BTreeMap::new(),
             sticky: BTreeMap::new(),
@@ -313,7 +317,11 @@ impl Producer {
     }
 
     fn add(&mut self, partition: TopicPartition, new: &Undecided) {
-        let settings = (self.config.batch_size, self.config.compression);
+        let settings = (
+            self.config.batch_size,
+            self.config.compression,
+            self.scope.is_some(),
+        );
         let queue = self.queues.entry(partition.clone()).or_default();
         let mut added = queue.add(&new.record, new.timestamp, new.since, settings);
         if added == Added::Full {

@@ -50,8 +50,12 @@ impl Sealed {
     }
 
     /// Makes two batches of one that the broker finds too large.
-    pub(super) fn split(&self, compression: Compression) -> Option<[Self; 2]> {
-        let [mut front, mut back] = self.halves(compression)?;
+    pub(super) fn split(
+        &self,
+        compression: Compression,
+        is_transactional: bool,
+    ) -> Option<[Self; 2]> {
+        let [mut front, mut back] = self.halves(compression, is_transactional)?;
         // The halves take over the sequence numbers, so later batches keep theirs.
         if let Some(stamp) = self.stamp {
             front.set_stamp(stamp);
@@ -60,12 +64,12 @@ impl Sealed {
         Some([front, back])
     }
 
-    fn halves(&self, compression: Compression) -> Option<[Self; 2]> {
+    fn halves(&self, compression: Compression, is_transactional: bool) -> Option<[Self; 2]> {
         let middle = self.records.len() / 2;
         let unpacked = Records::open(&self.bytes, usize::MAX).ok()?;
         let mut builders = [
-            BatchBuilder::new(compression),
-            BatchBuilder::new(compression),
+            BatchBuilder::new(compression).transactional(is_transactional),
+            BatchBuilder::new(compression).transactional(is_transactional),
         ];
         for (at, record) in unpacked.iter().enumerate() {
             let record = record.ok()?;
@@ -138,7 +142,7 @@ impl Queue {
         record: &ProduceRecord,
         timestamp: Timestamp,
         since: Instant,
-        (batch_size, compression): (usize, Compression),
+        (batch_size, compression, is_transactional): (usize, Compression, bool),
     ) -> Added {
         let headers: Vec<RecordHeader<'_>> = record
             .headers
@@ -155,7 +159,7 @@ impl Queue {
             headers: &headers,
         };
         let open = self.open.get_or_insert_with(|| Open {
-            builder: BatchBuilder::new(compression),
+            builder: BatchBuilder::new(compression).transactional(is_transactional),
             records: Vec::new(),
             memory: 0,
             created: since,

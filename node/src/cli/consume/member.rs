@@ -53,7 +53,8 @@ pub(super) async fn run(
         args,
         group,
         driver: Driver::new(
-            GroupConsumer::new(client, args.consumer_config(), config),
+            GroupConsumer::new(client, args.consumer_config(), config)
+                .with_isolation_level(args.isolation_level),
             frame_bytes_max,
         ),
         format: args.format.format(),

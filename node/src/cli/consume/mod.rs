@@ -14,7 +14,7 @@ use std::{
 use seedlog_core::{
     client::{
         ClientConfig, ConsumeFault, ConsumedBatch, Consumer, ConsumerConfig, ConsumerEvent,
-        OffsetReset, StartAt,
+        IsolationLevel, OffsetReset, StartAt,
     },
     ids::{TopicName, TopicPartition},
     time::Timestamp,
@@ -77,6 +77,9 @@ pub(super) struct ConsumeArgs {
     /// Start at the first record at or after this time, in milliseconds since the Unix epoch
     #[arg(long, value_name = "MS", conflicts_with_all = ["from_beginning", "offset"])]
     timestamp: Option<i64>,
+    /// `read_committed` skips aborted transactions and stops at the oldest open one; `read_uncommitted` returns every record
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level)]
+    isolation_level: IsolationLevel,
     /// Exit after this many records
     #[arg(short = 'n', long, alias = "max", value_name = "N")]
     max_messages: Option<u64>,
@@ -101,6 +104,14 @@ fn offset(text: &str) -> Result<Offset, String> {
             Ok(offset) if offset >= 0 => Ok(Offset(StartAt::Offset(offset))),
             _ => Err("expected a non-negative offset, earliest or latest".to_owned()),
         },
+    }
+}
+
+fn isolation_level(text: &str) -> Result<IsolationLevel, String> {
+    match text.to_ascii_lowercase().replace('-', "_").as_str() {
+        "read_uncommitted" => Ok(IsolationLevel::ReadUncommitted),
+        "read_committed" => Ok(IsolationLevel::ReadCommitted),
+        _ => Err("expected read_committed or read_uncommitted".to_owned()),
     }
 }
 
@@ -176,7 +187,8 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
         return member::run(args, group, client).await;
     }
     let frame_bytes_max = client.response_bytes_max;
-    let mut consumer = Consumer::new(client, args.consumer_config());
+    let mut consumer =
+        Consumer::new(client, args.consumer_config()).with_isolation_level(args.isolation_level);
     for partition in &reading {
         consumer.assign(partition.clone(), args.start());
     }

@@ -1,8 +1,9 @@
-//! A member's channel to its coordinator: discovery, failover and backoff, with one request in flight.
+//! A channel to a group or transaction coordinator: discovery, failover and backoff, with one request in flight.
 
 use crate::{
     client::{
-        ApiError, ClientConfig, RequestError, group_requests,
+        ApiError, ClientConfig, RequestError,
+        group_requests::{self, KeyType},
         hedge::Hedge,
         link::Link,
         network::{Loss, Network, Peer},
@@ -22,7 +23,8 @@ pub(super) enum Tag<T> {
 #[derive(Debug)]
 pub(super) struct Coordinator<T> {
     pub(super) network: Network<Tag<T>>,
-    group_id: String,
+    key: String,
+    key_type: KeyType,
     lookup: Hedge,
     looked_up_at: Instant,
     /// The last request failed in a way that suggests another coordinator.
@@ -38,7 +40,8 @@ impl<T> Coordinator<T> {
     pub(super) fn new(client: ClientConfig, group_id: &str) -> Self {
         Self {
             network: Network::new(client),
-            group_id: group_id.to_owned(),
+            key: group_id.to_owned(),
+            key_type: KeyType::Group,
             lookup: Hedge::default(),
             looked_up_at: Instant::ORIGIN,
             is_suspect: true,
@@ -49,17 +52,32 @@ impl<T> Coordinator<T> {
         }
     }
 
+    pub(super) fn for_transactions(client: ClientConfig, transactional_id: &str) -> Self {
+        Self {
+            key_type: KeyType::Transaction,
+            ..Self::new(client, transactional_id)
+        }
+    }
+
+    /// Switches to the coordinator of another key.
+    pub(super) fn set_key(&mut self, key: &str) {
+        if self.key != key {
+            key.clone_into(&mut self.key);
+            self.is_suspect = true;
+        }
+    }
+
     /// Looks up the coordinator and connects as needed. Returns whether a request may be sent.
     pub(super) fn ensure(&mut self, now: Instant) -> Result<bool, RequestError> {
         if self.lookup_at().is_some_and(|at| at <= now)
             && let Some(peer) = self.lookup.next(now, &mut self.network)
         {
-            group_requests::find_coordinator(
+            group_requests::find_coordinator_of(
                 &mut self.network,
                 now,
                 peer,
                 Tag::FindCoordinator(peer),
-                &self.group_id,
+                (self.key_type, &self.key),
             )?;
         }
         Ok(!self.is_suspect
@@ -92,6 +110,24 @@ impl<T> Coordinator<T> {
         self.network
             .request(now, Peer::Coordinator, Tag::Member(tag), build)?;
         self.network.allow_hold(Peer::Coordinator, held_ms);
+        self.is_busy = true;
+        Ok(())
+    }
+
+    pub(super) fn send_up_to<R: ClientRequest>(
+        &mut self,
+        now: Instant,
+        tag: T,
+        version_max: i16,
+        body: R,
+    ) -> Result<(), RequestError> {
+        self.network.request_up_to(
+            now,
+            Peer::Coordinator,
+            Tag::Member(tag),
+            version_max,
+            |_| body,
+        )?;
         self.is_busy = true;
         Ok(())
     }
