@@ -59,6 +59,12 @@ impl Capsule {
         } else {
             self.family.plain_scenario(self.seed, planted)
         };
+        let mut faults = self.plan.faults.iter();
+        let scenario = if faults.any(|fault| matches!(fault.what, Fault::AtStep(..))) {
+            seedlog_sim::nemesis::with_transactions(scenario, self.seed)
+        } else {
+            scenario
+        };
         let scenario = match self.plan.audits().next() {
             Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
             None => scenario,

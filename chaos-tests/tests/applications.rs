@@ -1,4 +1,4 @@
-//! Idempotent producers and consumer groups on three brokers, while leaders, coordinators and members fail.
+//! Idempotent producers, consumer groups and transactions on three brokers, while leaders, coordinators and members fail.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective};
 use seedlog_sim::{
@@ -8,6 +8,7 @@ use seedlog_sim::{
     plan::{Aim, ClockFault, Fault, Glob},
     report::Report,
     scenario::{Producers, Rule, Scenario},
+    transaction::{Processor, TransactionStep},
 };
 
 const CRASH: Fault = Fault::Crash {
@@ -216,4 +217,87 @@ fn offsets_of_an_idle_member_outlive_their_retention() {
         &["commit", "offset-fetch"],
     );
     assert!(effective(&reports, "clock-jump") > 0);
+}
+
+fn loops(name: &str) -> Scenario {
+    Scenario::new("applications", name)
+        .brokers(3)
+        .property("broker.session.timeout.ms", "2000")
+        .property("broker.heartbeat.interval.ms", "300")
+        .property("replica.socket.timeout.ms", "3000")
+        .topic("orders", 1, Rule::Durable)
+        .replication(3, 2)
+        .lasting_ms(30_000)
+}
+
+fn fail_over_at(name: &str, processor: Processor, steps: &[TransactionStep], commit: &str) {
+    let mut scenario = loops(name).processors(1, processor);
+    let crash = Box::new(aimed(scenario.transaction_coordinator(), CRASH));
+    for (at, step) in (0..).step_by(10_000).zip(steps) {
+        scenario = scenario
+            .fault_at(at, Fault::AtStep(*step, 1_500, crash.clone()))
+            .lasting_ms(at + 15_000);
+    }
+    let reports = run(&scenario, &[commit, "txn-abort", "txn-final-read"]);
+    assert_eq!(
+        effective(&reports, "crash"),
+        (steps.len() * reports.len()) as u64
+    );
+}
+
+#[test]
+fn v1_transactions_survive_a_failover_at_each_step() {
+    fail_over_at(
+        "v1_transactions_survive_a_failover_at_each_step",
+        Processor::V1,
+        TransactionStep::ALL,
+        "txn-v1-commit",
+    );
+}
+
+#[test]
+fn v2_transactions_survive_a_failover_at_each_step() {
+    use TransactionStep::{CommitOffsets, End, Init, Markers, Produce};
+    fail_over_at(
+        "v2_transactions_survive_a_failover_at_each_step",
+        Processor::V2,
+        &[Init, Produce, CommitOffsets, End, Markers],
+        "txn-v2-commit",
+    );
+}
+
+#[test]
+fn instances_of_a_transactional_id_fence_each_other() {
+    let scenario = loops("instances_of_a_transactional_id_fence_each_other")
+        .processors(2, Processor::V1)
+        .processors(2, Processor::V2);
+    run(
+        &scenario,
+        &[
+            "txn-v1-commit",
+            "txn-v2-commit",
+            "txn-restart",
+            "txn-late-write",
+            "txn-late-end",
+            "txn-late-marker",
+            "txn-final-read",
+        ],
+    );
+}
+
+#[test]
+fn transactions_survive_power_loss_of_all() {
+    let scenario = loops("transactions_survive_power_loss_of_all")
+        .processors(2, Processor::Shipped)
+        .processors(1, Processor::V2)
+        .fault_at(
+            5_000,
+            Fault::AtStep(TransactionStep::Markers, 0, Box::new(BLACKOUT)),
+        )
+        .fault_at(18_000, BLACKOUT);
+    let reports = run(
+        &scenario,
+        &["shipped-txn-commit", "txn-v2-commit", "txn-final-read"],
+    );
+    assert!(effective(&reports, "power-loss-all") > 0);
 }

@@ -53,6 +53,7 @@ impl Fault {
             | Self::Ordered { .. }
             | Self::Recreate { .. }
             | Self::Member { .. }
+            | Self::AtStep(..)
             | Self::Audit { .. }
             | Self::Lull { .. } => {}
         }

@@ -41,6 +41,8 @@ pub(crate) enum Observation {
     OutOfOrder { place: Place, previous: Option<i64> },
     /// An observation by a member of the group with this index.
     Group(usize, GroupObservation),
+    /// An observation by a transactional client.
+    Transaction(crate::transaction::TransactionObservation),
 }
 
 /// What a group member did or saw.

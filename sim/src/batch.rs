@@ -150,6 +150,26 @@ pub(crate) fn encode_sequenced(
     Bytes::from(batch)
 }
 
+pub(crate) fn encode_transactional(value: ValueId, timestamp: i64, sequence: Sequence) -> Bytes {
+    let mut batch = encode_sequenced(&[value], 0, timestamp, sequence).to_vec();
+    batch[22] |= 0x10;
+    let crc = crc32c::crc32c(&batch[21..]);
+    batch[17..21].copy_from_slice(&crc.to_be_bytes());
+    Bytes::from(batch)
+}
+
+pub(crate) fn producer_id(batch: &[u8]) -> i64 {
+    field(batch, 43).map_or(-1, i64::from_be_bytes)
+}
+
+/// Returns whether a marker commits, and its coordinator epoch. Key and value have fixed sizes, and no header follows.
+pub(crate) fn marker(batch: &[u8]) -> (bool, i32) {
+    (
+        batch[batch.len() - 9] == 1,
+        field(batch, batch.len() - 5).map_or(-1, i32::from_be_bytes),
+    )
+}
+
 /// Reads all whole batches at the start of `bytes`, as a consumer reads a fetch answer.
 ///
 /// A batch whose checksum or structure is wrong gives one record without a value at its base offset: invented data.

@@ -73,6 +73,7 @@ impl Budget {
             | Fault::Ordered { .. }
             | Fault::Recreate { .. }
             | Fault::Member { .. }
+            | Fault::AtStep(..)
             | Fault::Audit { .. }
             | Fault::Lull { .. } => true,
         }

@@ -61,5 +61,6 @@ pub mod time;
 #[cfg(test)]
 mod toy;
 pub mod trace;
+pub mod transaction;
 mod trigger;
 pub mod workload;

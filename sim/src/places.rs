@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use seedlog_core::ids::{TopicName, TopicPartition, Uuid};
 
-use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks};
+use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks, transaction};
 
 /// What stands between a topic's name and the number of its later incarnations; no topic's name has it.
 const MARK: char = '~';
@@ -64,10 +64,15 @@ impl Places {
         all.filter(move |at| !gone.contains(at)).map(Place)
     }
 
-    /// Returns those of [`Self::all`] that clients write and read: all but the offsets topic's.
+    /// Returns those of [`Self::all`] that plain clients write and read: none of the offsets topic or of transactions.
     pub(crate) fn of_clients(&self) -> impl Iterator<Item = Place> {
         self.all()
             .filter(|place| self.partition(*place).topic.as_str() != OFFSETS_TOPIC)
+            .filter(|place| {
+                !transaction::TOPICS
+                    .iter()
+                    .any(|(name, _)| self.partition(*place).topic.as_str() == *name)
+            })
     }
 
     /// Returns how many there are, those of deleted topics included.

@@ -167,6 +167,8 @@ pub enum Fault {
         /// For how long, milliseconds.
         for_ms: u64,
     },
+    /// Waits until a transactional client next reaches a step, then so many microseconds, then injects the fault.
+    AtStep(crate::transaction::TransactionStep, u64, Box<Self>),
     /// A member of a consumer group fails.
     Member {
         /// The member, counted over all groups in the order added, modulo their number.
@@ -357,6 +359,7 @@ impl Fault {
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
+            Self::AtStep(..) => "transaction-step",
             Self::Audit { .. } => "audit",
             Self::Member { fault, .. } => fault.kind(),
         }
@@ -373,6 +376,7 @@ impl Fault {
             | Self::Ordered { .. }
             | Self::Recreate { .. }
             | Self::Member { .. }
+            | Self::AtStep(..)
             | Self::Audit { .. }
             | Self::Lull { .. } => None,
             Self::Crash { node, .. }

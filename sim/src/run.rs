@@ -214,6 +214,7 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
         cluster.add_client(Box::new(operator));
     }
     add_applications(cluster, scenario, streams, targets, number);
+    scenario.start_loops(cluster, streams);
     let limit = cluster.now().plus_millis(scenario.safety_ms);
     cluster.run(limit, |_| false);
     let limit = cluster.now().plus_millis(scenario.patience_ms);
@@ -342,6 +343,7 @@ fn drain(
     targets: &[Target],
 ) -> Option<String> {
     cluster.enter(Phase::Drain);
+    scenario.start_final_read(cluster, streams);
     let (places, promises) = (scenario.places(), scenario.promises());
     let mut readers = Vec::new();
     for target in targets {

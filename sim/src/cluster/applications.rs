@@ -2,18 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, client_side::Machine, inject::Effect};
+use super::{Cluster, Happening, client_side::Machine, inject::Effect, waiting::Waiting};
 use crate::{
     application::{Application, Observation},
     checker::Cause,
     client::ClientInput,
     group::MemberFault,
+    plan::{Fault, PlannedFault, Trigger},
+    transaction::{TransactionObservation, TransactionStep},
 };
 
 #[derive(Debug, Default)]
 pub(super) struct Applications {
     /// The clients that are group members.
     members: Vec<usize>,
+    /// Faults that wait for a step, each with its delay in microseconds and its index in the plan.
+    at_steps: Vec<(TransactionStep, u64, usize)>,
     activity: BTreeMap<&'static str, u64>,
 }
 
@@ -50,6 +54,26 @@ impl Cluster {
         Effect::Now
     }
 
+    pub(super) fn await_step(
+        &mut self,
+        step: TransactionStep,
+        micros: u64,
+        fault: &Fault,
+    ) -> Effect {
+        self.applications
+            .at_steps
+            .push((step, micros, self.plan.faults.len()));
+        self.plan.faults.push(Waiting {
+            planned: PlannedFault {
+                when: Trigger::At(0),
+                what: fault.clone(),
+            },
+            seen: 0,
+            done: false,
+        });
+        Effect::Now
+    }
+
     pub(super) fn collect_observations(&mut self, client: usize) {
         let moment = self.moment();
         let visitor = &mut self.visitors[client];
@@ -63,6 +87,16 @@ impl Cluster {
             disk: &self.hosts[node].device.disk,
         });
         for observation in application.take_observations() {
+            if let Observation::Transaction(TransactionObservation::Step(step)) = observation {
+                for (_, micros, index) in self
+                    .applications
+                    .at_steps
+                    .extract_if(.., |armed| armed.0 == step)
+                {
+                    self.engine
+                        .schedule_in(micros.saturating_mul(1_000), Happening::Fault { index });
+                }
+            }
             if let Observation::Activity(name) = observation {
                 *self.applications.activity.entry(name).or_default() += 1;
             } else {

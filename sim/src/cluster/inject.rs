@@ -206,6 +206,7 @@ impl Cluster {
             }
             Fault::Ordered { order } => self.order(order),
             Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
+            Fault::AtStep(step, micros, fault) => self.await_step(*step, *micros, fault),
             Fault::Member { member, fault } => self.strike_member(*member, *fault),
             Fault::Audit { audit, place } => {
                 self.audit(*audit, *place, false);

@@ -23,11 +23,13 @@ mod audits;
 mod beside;
 mod cluster;
 mod recreation;
+mod transactions;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
 pub use applications::with_applications;
 pub use audits::with_audits;
 pub use cluster::cluster_swarm;
+pub use transactions::with_transactions;
 
 /// Draws fault plans.
 #[derive(Clone, Debug)]

@@ -10,6 +10,7 @@ use crate::{
     group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_RETENTION, OFFSETS_TOPIC},
     history::{Acks, Place},
     plan::Aim,
+    transaction::Processor,
     workload::TopicPlan,
 };
 
@@ -18,12 +19,18 @@ pub(crate) struct Applications {
     pub(crate) idempotent: Vec<Producers>,
     pub(crate) shipped_producers: usize,
     pub(crate) groups: Vec<Group>,
+    /// Read-process-write loops, each with its number of instances.
+    pub(crate) loops: Vec<(usize, Processor)>,
     offsets_rule: Option<Rule>,
 }
 
 impl Applications {
     const fn has_producers(&self) -> bool {
-        !self.idempotent.is_empty() || self.shipped_producers > 0
+        !self.idempotent.is_empty() || self.shipped_producers > 0 || !self.loops.is_empty()
+    }
+
+    const fn commits_offsets(&self) -> bool {
+        !self.groups.is_empty() || !self.loops.is_empty()
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -32,12 +39,16 @@ impl Applications {
 
     /// Returns the broker properties that apply unless the scenario sets them.
     pub(super) fn properties(&self) -> BTreeMap<String, String> {
-        let groups = group::PROPERTIES.iter().filter(|_| !self.groups.is_empty());
+        let groups = group::PROPERTIES.iter().filter(|_| self.commits_offsets());
+        let transactions = super::transactions::PROPERTIES
+            .iter()
+            .filter(|_| !self.loops.is_empty());
         // Clock faults exceed the default of a day, and an expired producer has no guarantee.
         let producers = self
             .has_producers()
             .then_some(("producer.id.expiration.ms", i32::MAX.unsigned_abs()));
         groups
+            .chain(transactions)
             .copied()
             .chain(producers)
             .map(|(name, value)| (name.to_owned(), value.to_string()))
@@ -111,9 +122,9 @@ impl Scenario {
         Place(self.targets().len() + group::offsets_partition(group))
     }
 
-    /// Returns the topics to create. The offsets topic is last, and the reference model tracks it like any other.
+    /// Returns the topics to create. The offsets topic and those of transactions are last; the reference model tracks them like any other.
     pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, Rule)> {
-        if self.applications.groups.is_empty() {
+        if !self.applications.commits_offsets() {
             return self.topics.clone();
         }
         let factor = u8::try_from(self.brokers).unwrap_or(u8::MAX).min(3);
@@ -123,6 +134,7 @@ impl Scenario {
             .replication(factor, factor.min(2))
             .config("retention.ms", "-1")
             .config("internal.segment.bytes", "8192")
+            .with_transaction_topics(factor)
             .topics
     }
 
@@ -137,6 +149,7 @@ impl Scenario {
             groups.collect(),
             properties.any(|properties| properties.contains_key(OFFSETS_RETENTION)),
         )
+        .with_loops(self.loops())
     }
 
     pub(crate) fn addresses(&self) -> Vec<Address> {

@@ -20,6 +20,7 @@ mod shipped;
 mod wire;
 
 pub(crate) use audit::AuditPlan;
+pub(crate) use audit::transactions::{final_read, processor};
 pub use drain::Drain;
 pub use errand::Errand;
 pub(crate) use idempotent::IdempotentProducer;
@@ -29,5 +30,5 @@ pub use producer::{Producer, ProducerProfile};
 pub use reader::{Reader, ReaderProfile};
 pub use recreation::Recreation;
 pub use setup::{SetUp, TopicPlan};
-pub(crate) use shipped::{ShippedConsumer, ShippedProducer};
+pub(crate) use shipped::{ShippedConsumer, ShippedProcessor, ShippedProducer};
 pub use wire::Target;

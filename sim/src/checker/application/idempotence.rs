@@ -47,7 +47,10 @@ impl Idempotence {
                     );
                 }
             }
-            Observation::Mismatch(_) | Observation::Activity(_) | Observation::Group(..) => {}
+            Observation::Mismatch(_)
+            | Observation::Activity(_)
+            | Observation::Group(..)
+            | Observation::Transaction(_) => {}
         }
     }
 

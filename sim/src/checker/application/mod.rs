@@ -1,4 +1,4 @@
-//! Checkers of idempotent producers and consumer groups.
+//! Checkers of idempotent producers, consumer groups and transactions.
 //!
 //! They judge what applications sent and received, and never look at producer or coordinator state. The reference model only
 //! supplies exemptions: data that the configuration allowed to be lost, and responses from a deposed leader.
@@ -9,11 +9,13 @@ mod ownership;
 mod progress;
 #[cfg(test)]
 mod tests;
+mod transactions;
 
 use seedlog_core::time::Instant;
 
 use self::{
     idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
+    transactions::Transactions,
 };
 use super::{Cause, Findings, Moment, Verdict, linear_read::is_deposed};
 use crate::{
@@ -21,12 +23,14 @@ use crate::{
     ghost::Ghost,
     history::Place,
     time::SimTime,
+    transaction::LoopPlan,
 };
 
 #[derive(Debug)]
 pub(crate) struct ApplicationCheckers {
     idempotence: Idempotence,
     groups: Vec<GroupCheckers>,
+    transactions: Transactions,
 }
 
 #[derive(Debug)]
@@ -52,7 +56,7 @@ impl Context<'_> {
     }
 }
 
-/// A broken guarantee of a group.
+/// A broken guarantee.
 struct Violation {
     checker: &'static str,
     guarantee: &'static str,
@@ -71,8 +75,14 @@ impl ApplicationCheckers {
         };
         Self {
             idempotence: Idempotence::default(),
+            transactions: Transactions::default(),
             groups: groups.into_iter().map(group).collect(),
         }
+    }
+
+    pub(crate) fn with_loops(mut self, loops: Vec<LoopPlan>) -> Self {
+        self.transactions = Transactions::new(loops);
+        self
     }
 
     pub(super) fn observe(
@@ -86,19 +96,24 @@ impl ApplicationCheckers {
             Observation::Group(group, observation) => {
                 self.groups[*group].observe(context, client, observation, cause)
             }
+            Observation::Transaction(observation) => {
+                self.transactions.observe(context, observation, cause)
+            }
             _ => self.idempotence.observe(context, observation, cause),
         }
     }
 
-    /// Whether every group is stable and has consumed what the drain read.
+    /// Whether every group is stable and has consumed what the drain read, and no transaction is open.
     pub(super) fn have_settled(&self, ghost: &Ghost, now: SimTime) -> bool {
         self.groups
             .iter()
             .all(|group| group.is_exempt(ghost) || group.check_settled(ghost, now).is_ok())
+            && self.transactions.have_settled(ghost)
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
         self.idempotence.judge(context);
+        self.transactions.judge(context);
         for group in &self.groups {
             if group.is_exempt(context.ghost) {
                 context

@@ -14,6 +14,7 @@ mod reads;
 mod script;
 mod sessions;
 mod topics;
+pub(super) mod transactions;
 mod writes;
 
 use seedlog_core::protocol::KafkaString;

@@ -173,7 +173,10 @@ pub(super) async fn by_time(
     )
 }
 
-async fn delete_before(log: &Partition, offset: i64) -> Step<m::DeleteRecordsPartitionResult> {
+pub(super) async fn delete_before(
+    log: &Partition,
+    offset: i64,
+) -> Step<m::DeleteRecordsPartitionResult> {
     let partitions = vec![message!(m::DeleteRecordsPartition {
         partition_index: log.index,
         offset

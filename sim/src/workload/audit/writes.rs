@@ -289,6 +289,14 @@ pub(super) async fn sequences(auditor: &mut Auditor) -> Step {
         producers(&log).await?,
         vec![(id, 1, 3)],
         "DescribeProducers reports the last batch",
+    )?;
+    succeeded(reads::delete_before(&log, 14).await?.error_code)?;
+    // The next retention check removes the segment.
+    auditor.io.sleep(3_200).await;
+    equal(
+        log.append(sequenced(id, 1, 2)).await?,
+        12,
+        "producer state outlives its records",
     )
 }
 

@@ -1,11 +1,13 @@
 //! The client machines that Seedlog ships, driven as applications so that the checkers judge them too.
 
 mod consumer;
+mod processor;
 mod producer;
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub(crate) use consumer::ShippedConsumer;
+pub(crate) use processor::ShippedProcessor;
 pub(crate) use producer::ShippedProducer;
 use seedlog_core::{
     client::{self, Address, ClientConfig, ClientMachine},

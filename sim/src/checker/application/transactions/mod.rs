@@ -1,0 +1,90 @@
+//! The checkers of transactions, and their exemptions.
+
+mod history;
+#[cfg(test)]
+mod tests;
+
+use self::history::History;
+use super::{Context, Violation, is_available, is_from_leader, may_have_lost_data};
+use crate::{
+    checker::Cause,
+    ghost::Ghost,
+    history::Place,
+    transaction::{LoopPlan, TransactionObservation},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Transactions {
+    plans: Vec<LoopPlan>,
+    history: History,
+}
+
+impl Transactions {
+    pub(super) fn new(plans: Vec<LoopPlan>) -> Self {
+        Self {
+            plans,
+            history: History::default(),
+        }
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        context: &mut Context<'_>,
+        observation: &TransactionObservation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        if let TransactionObservation::Resumed { index, offset } = *observation
+            && !is_from_leader(context.ghost, self.plans[index].offsets.place, cause)
+        {
+            self.history.stale_offsets.insert((index, offset));
+            context
+                .verdict("ExactlyOnce")
+                .allow("loop resumed from a deposed coordinator's offset");
+        }
+        if let Err(violation) = self.history.observe(observation) {
+            self.report(context, violation);
+        }
+    }
+
+    pub(super) fn have_settled(&self, ghost: &Ghost) -> bool {
+        self.plans.is_empty() || self.history.is_final || !self.are_available(ghost)
+    }
+
+    pub(super) fn judge(&self, context: &mut Context<'_>) {
+        if !self.have_settled(context.ghost) {
+            self.report(context, Violation {
+                checker: "TxnCompletes",
+                guarantee: "once the faults are over, every transaction ends and the last stable offset reaches the high watermark",
+                seen: self.history.waiting.clone(),
+            });
+        } else if !self.plans.is_empty() && !self.history.is_final {
+            context
+                .verdict("TxnCompletes")
+                .allow("transactions not required to end: a fault outlasts the run");
+        }
+    }
+
+    fn places(&self) -> impl Iterator<Item = Place> {
+        let targets = self
+            .plans
+            .iter()
+            .flat_map(|plan| plan.data.iter().chain([&plan.state, &plan.offsets]));
+        targets.map(|target| target.place)
+    }
+
+    fn are_available(&self, ghost: &Ghost) -> bool {
+        self.places().all(|place| is_available(ghost, place))
+    }
+
+    fn report(&self, context: &mut Context<'_>, violation: Violation) {
+        let is_exempt = self
+            .places()
+            .any(|place| may_have_lost_data(context.ghost, place));
+        let mut verdict = context.verdict(violation.checker);
+        if is_exempt {
+            verdict.allow("transactions broken by an allowed loss");
+        } else {
+            verdict.fail(violation.guarantee, violation.seen);
+        }
+    }
+}

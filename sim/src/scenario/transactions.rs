@@ -1,0 +1,147 @@
+//! The read-process-write loops of a scenario.
+
+use super::{Rule, Scenario};
+use crate::{
+    cluster::Cluster,
+    group::{OFFSETS_TOPIC, offsets_partition},
+    plan::{Aim, Fault},
+    random::Streams,
+    transaction::{LoopPlan, Processor, STATE_TOPIC, TOPICS, TransactionId},
+    workload::{ShippedProcessor, Target, final_read, processor},
+};
+
+/// Broker properties of a scenario with transactions, unless it sets them itself.
+pub(super) const PROPERTIES: &[(&str, u32)] = &[
+    ("transaction.state.log.num.partitions", 1),
+    (
+        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
+        500,
+    ),
+];
+
+impl Scenario {
+    /// Adds a read-process-write loop whose instances compete for its input. See [`crate::transaction`].
+    ///
+    /// # Panics
+    ///
+    /// Panics without an instance.
+    #[must_use]
+    pub fn processors(mut self, instances: usize, processor: Processor) -> Self {
+        assert!(instances > 0, "a loop has an instance");
+        self.applications.loops.push((instances, processor));
+        self
+    }
+
+    /// Aims a fault at the transaction coordinator. Call it after the last topic is added.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the scenario has [processors](Self::processors).
+    #[must_use]
+    pub fn transaction_coordinator(&self) -> Aim {
+        Aim::Leader {
+            place: self.loops()[0].state.place.0,
+        }
+    }
+
+    pub(super) fn with_transaction_topics(mut self, factor: u8) -> Self {
+        if !self.applications.loops.is_empty() {
+            for (name, partitions) in TOPICS {
+                self = self
+                    .topic(name, partitions, Rule::Durable)
+                    .replication(factor, factor.min(2))
+                    .config("retention.ms", "-1")
+                    .config(
+                        "internal.segment.bytes",
+                        if name == STATE_TOPIC { "16384" } else { "2048" },
+                    );
+            }
+        }
+        self
+    }
+
+    pub(crate) fn loops(&self) -> Vec<LoopPlan> {
+        let places = self.places();
+        let targets = |topic: &str| -> Vec<Target> {
+            places
+                .all()
+                .map(|place| Target::new(&places, place))
+                .filter(|target| target.topic == topic)
+                .collect()
+        };
+        let plan = |(index, &(instances, processor)): (usize, &(usize, Processor))| {
+            let group = format!("loop-{index}");
+            let id = |instance| match processor {
+                Processor::Shipped => format!("{group}.{instance}"),
+                Processor::V1 | Processor::V2 => group.clone(),
+            };
+            LoopPlan {
+                index,
+                processor,
+                ids: (0..instances).map(id).collect(),
+                nodes: self.brokers,
+                state: targets(STATE_TOPIC).remove(0),
+                offsets: targets(OFFSETS_TOPIC).remove(offsets_partition(&group)),
+                data: TOPICS[1..]
+                    .iter()
+                    .flat_map(|(name, _)| targets(name))
+                    .collect(),
+                group,
+            }
+        };
+        self.applications
+            .loops
+            .iter()
+            .enumerate()
+            .map(plan)
+            .collect()
+    }
+
+    pub(crate) fn start_loops(&self, cluster: &mut Cluster, streams: Streams) {
+        let plans = self.loops();
+        let instances = plans
+            .iter()
+            .flat_map(|plan| (0..plan.ids.len()).map(move |instance| (plan.clone(), instance)));
+        for (number, (plan, instance)) in (1..).zip(instances) {
+            let (id, stream) = (
+                TransactionId::first(number),
+                streams.numbered("processor", number),
+            );
+            cluster.add_application(match plan.processor {
+                Processor::Shipped => Box::new(ShippedProcessor::new(
+                    plan,
+                    instance,
+                    id,
+                    self.addresses(),
+                    stream,
+                )),
+                Processor::V1 | Processor::V2 => processor(plan, id, stream),
+            });
+        }
+    }
+
+    pub(crate) fn start_final_read(&self, cluster: &mut Cluster, streams: Streams) {
+        if self.applications.loops.is_empty() {
+            return;
+        }
+        let is_skewed = self.brokers > 1 && self.surroundings.skew_ms.iter().any(|skew| *skew != 0);
+        let must_fence = is_skewed
+            || self
+                .plan
+                .faults
+                .iter()
+                .any(|fault| moves_clock(&fault.what));
+        cluster.add_application(final_read(
+            self.loops(),
+            must_fence,
+            streams.stream("final-read"),
+        ));
+    }
+}
+
+fn moves_clock(fault: &Fault) -> bool {
+    match fault {
+        Fault::Aimed { fault, .. } | Fault::AtStep(_, _, fault) => moves_clock(fault),
+        _ => matches!(fault, Fault::Clock { .. }),
+    }
+}
