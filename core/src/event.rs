@@ -313,6 +313,25 @@ pub enum Event {
         /// The number of offsets.
         offsets: usize,
     },
+    /// The coordinator aborted a transaction that exceeded its timeout.
+    TransactionTimedOut {
+        /// The transactional id.
+        transactional_id: String,
+        /// The producer's `transaction.timeout.ms`.
+        timeout_ms: i32,
+    },
+    /// The coordinator removed an idle transactional id.
+    TransactionalIdExpired {
+        /// The transactional id.
+        transactional_id: String,
+    },
+    /// A transaction request exceeded a limit of the coordinator.
+    TransactionRejected {
+        /// The transactional id.
+        transactional_id: String,
+        /// Names the limit.
+        message: String,
+    },
     /// A group request failed for a reason that its error code does not explain.
     GroupWarning {
         /// The group id.

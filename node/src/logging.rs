@@ -104,11 +104,11 @@ pub fn log(event: &Event) {
             tracing::error!(%partition, reason, "coordinator failed and will reload");
         }
         Event::CoordinatorUnavailable { reason } => {
-            tracing::warn!(reason, "consumer groups are unavailable");
+            tracing::warn!(reason, "a coordinator is unavailable");
         }
         Event::CoordinatorWanted { client } => tracing::warn!(
             %client,
-            "a client requested a coordinator for transactions or share groups, which are not supported"
+            "a client requested a coordinator for share groups, which are not supported"
         ),
         Event::ConfigWithoutEffect { topic, name } => tracing::warn!(
             topic,
@@ -232,6 +232,21 @@ pub fn log(event: &Event) {
         Event::GroupOffsetsExpired { group, offsets } => {
             tracing::info!(group, offsets, "committed offsets expired")
         }
+        Event::TransactionTimedOut {
+            transactional_id,
+            timeout_ms,
+        } => tracing::info!(
+            transactional_id,
+            timeout_ms,
+            "aborting a transaction that timed out"
+        ),
+        Event::TransactionalIdExpired { transactional_id } => {
+            tracing::debug!(transactional_id, "transactional id expired")
+        }
+        Event::TransactionRejected {
+            transactional_id,
+            message,
+        } => tracing::warn!(transactional_id, "{message}"),
         Event::GroupWarning { group, message } => tracing::warn!(group, "{message}"),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Broker, Output};
+use super::{Broker, Output, txn_links::TxnLinks};
 use crate::{
     client::Address,
     cluster::{Asked, ErrandId},
@@ -31,6 +31,7 @@ pub(super) enum Caller {
 #[derive(Debug)]
 pub(super) struct Links {
     peers: Peers,
+    pub(super) transactions: TxnLinks,
     callers: BTreeMap<CallId, Caller>,
     next: u64,
 }
@@ -39,6 +40,7 @@ impl Links {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
+            transactions: TxnLinks::new(node, !seed),
             callers: BTreeMap::new(),
             next: 0,
         }
@@ -84,24 +86,38 @@ impl Links {
         }
     }
 
+    fn poll_output(&mut self) -> Option<PeerOutput> {
+        self.peers
+            .poll_output()
+            .or_else(|| self.transactions.peers.poll_output())
+    }
+
     pub(super) fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
         self.peers.on_dialled(now, connection);
+        self.transactions.peers.on_dialled(now, connection);
     }
 
     pub(super) fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
         self.peers.on_frame(now, connection, frame);
+        self.transactions.peers.on_frame(now, connection, frame);
     }
 
     pub(super) fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
         self.peers.on_closed(now, connection);
+        self.transactions.peers.on_closed(now, connection);
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.peers.on_timeout(now);
+        self.transactions.peers.on_timeout(now);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.peers.deadline()
+        self.peers
+            .deadline()
+            .into_iter()
+            .chain(self.transactions.peers.deadline())
+            .min()
     }
 }
 
@@ -129,14 +145,22 @@ impl Broker {
         if node == self.config.node_id {
             return;
         }
-        let listener = self.config.inter_broker_listener();
-        let address = self.cluster.as_ref().and_then(|cluster| {
-            let mut endpoints = cluster.image().broker(node)?.endpoints.iter();
-            let endpoint = endpoints.find(|endpoint| endpoint.name == listener)?;
-            Some(Address::new(&endpoint.host, endpoint.port))
-        });
+        let address = self.broker_address(node);
         self.links
             .set_address(self.now.instant, node, Lane::Replication, address);
+    }
+
+    pub(super) fn broker_address(&self, node: NodeId) -> Option<Address> {
+        let listener = self.config.inter_broker_listener();
+        let mut endpoints = self
+            .cluster
+            .as_ref()?
+            .image()
+            .broker(node)?
+            .endpoints
+            .iter();
+        let endpoint = endpoints.find(|endpoint| endpoint.name == listener)?;
+        Some(Address::new(&endpoint.host, endpoint.port))
     }
 
     pub(super) fn address_brokers(&mut self) {
@@ -199,7 +223,7 @@ impl Broker {
                 }
             }
         }
-        while let Some(output) = self.links.peers.poll_output() {
+        while let Some(output) = self.links.poll_output() {
             self.outputs.push_back(match output {
                 PeerOutput::Dial {
                     connection,

@@ -290,6 +290,7 @@ fn register(host: &mut Host, listener: &str) -> i64 {
     let features = [
         (METADATA_VERSION, 1, 2),
         ("group.version", 0, 1),
+        ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),
     ];
     let feature = |(name, min, max)| {

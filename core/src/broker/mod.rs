@@ -25,6 +25,7 @@ mod probe;
 mod routing;
 mod starting;
 mod stopping;
+mod txn_links;
 
 use std::collections::VecDeque;
 
@@ -32,12 +33,11 @@ pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
-use self::{links::Links, stopping::Stopping};
+use self::{coordinating::Coordinators, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
-    coordinator::GroupCoordinator,
     event::Event,
     frontend::{Frontend, Services, SessionIds},
     logdir::Startup,
@@ -64,7 +64,7 @@ pub struct Broker {
     links: Links,
     frontend: Frontend,
     replicas: ReplicaManager,
-    groups: GroupCoordinator,
+    coordinators: Coordinators,
     /// Whether consumers are sent to replicas near them.
     reads_near: bool,
     /// What the driver was last told of `max.connections` and `max.connections.per.ip`.
@@ -109,7 +109,7 @@ impl Broker {
         let listeners = config.listeners.clone();
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
         let mut broker = Self {
-            groups: GroupCoordinator::new(&Layers::new(&fixed, &none, &none)),
+            coordinators: Coordinators::new(&Layers::new(&fixed, &none, &none)),
             fixed,
             links: Links::new(config.node_id, rng.next_u64()),
             rng,
@@ -166,7 +166,7 @@ impl Broker {
         };
         let deadlines = [
             self.replicas.deadline(),
-            self.groups.deadline(),
+            self.coordinators.deadline(),
             self.frontend.deadline(),
             self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
             self.links.deadline(),

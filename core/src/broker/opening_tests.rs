@@ -208,21 +208,21 @@ fn cluster_id_that_somebody_else_wrote_is_kept_to_the_letter() {
 }
 
 #[test]
-fn client_that_wants_transactions_is_told_of_once_a_minute() {
+fn client_that_wants_share_groups_is_told_of_once_a_minute() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     let request = FindCoordinatorRequestData {
-        key: KafkaString::from("payments".to_owned()),
-        key_type: 1,
+        coordinator_keys: vec![KafkaString::from("payments".to_owned())],
+        key_type: 2,
         ..FindCoordinatorRequestData::default()
     };
     for _ in 0..3 {
-        let answer = host.ask(3, &request);
-        assert_eq!(answer.error_code, 15);
+        let answer = host.ask(6, &request);
+        assert_eq!(answer.coordinators[0].error_code, 15);
         host.wait(25_000);
     }
     let is_it = |event: &&Event| matches!(event, Event::CoordinatorWanted { .. });
     assert_eq!(host.events.iter().filter(is_it).count(), 1);
     host.wait(25_000);
-    host.ask(3, &request);
+    host.ask(6, &request);
     assert_eq!(host.events.iter().filter(is_it).count(), 2);
 }

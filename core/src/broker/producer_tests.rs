@@ -189,7 +189,7 @@ fn invalid_requests_are_rejected() {
     for (request, code) in [
         (init().with_producer_id(3), 42),
         (transactional(""), 42),
-        (transactional("tx"), 53),
+        (transactional("tx"), 50),
     ] {
         let response = host.ask(4, &request);
         assert_eq!((response.error_code, response.producer_id), (code, -1));

@@ -28,7 +28,7 @@ impl Broker {
                 self.links.on_closed(self.now.instant, connection);
             }
             Input::Closed { connection } => {
-                self.groups.on_closed(connection);
+                self.coordinators.on_closed(connection);
                 self.frontend.on_closed(connection, &mut self.outputs);
             }
             Input::Dialled { connection } => {
@@ -83,7 +83,7 @@ impl Broker {
         let (replicas, mut env) = self.replicas();
         replicas.on_timeout(&mut env);
         self.with_frontend(|frontend, services| frontend.on_timeout(services));
-        self.groups.on_timeout(self.now.instant);
+        self.coordinators.on_timeout(self.now.instant);
         self.links.on_timeout(self.now.instant);
         self.on_raft_timeout();
         let (replicas, mut env) = self.replicas();
@@ -119,10 +119,16 @@ impl Broker {
                 self.with_frontend(|frontend, services| frontend.on_completed(services, completed));
             }
             ReplicaEvent::Completed(Origin::GroupCoordinator, completed) => {
-                self.groups.on_completed(completed);
+                self.coordinators.groups.on_completed(completed);
+            }
+            ReplicaEvent::Completed(Origin::TransactionCoordinator, completed) => {
+                self.coordinators
+                    .transactions
+                    .shards
+                    .on_completed(completed);
             }
             ReplicaEvent::Partition(slot, change) => {
-                self.groups.on_partition_change(&self.replicas, slot);
+                self.coordinators.on_partition_change(&self.replicas, slot);
                 self.with_frontend(|frontend, services| {
                     frontend.on_partition_change(services, slot, change);
                 });

@@ -90,7 +90,7 @@ impl Broker {
 
     fn answer_last(&mut self) {
         self.replicas.logs().begin_draining();
-        self.groups.stop();
+        self.coordinators.stop();
         self.settle_coordinator();
         self.with_frontend(|frontend, services| frontend.release(services));
         let until = self.now.instant.plus_millis(ANSWERS_MS_MAX);

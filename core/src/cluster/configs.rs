@@ -1,7 +1,11 @@
 //! Configs in effect, from the static settings and the committed overrides.
 
 use super::Cluster;
-use crate::{config::Layers, controller::decide::OFFSETS_TOPIC, replication::TopicSettings};
+use crate::{
+    config::Layers,
+    controller::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+    replication::TopicSettings,
+};
 
 impl Cluster {
     pub(crate) fn layers(&self) -> Layers<'_> {
@@ -16,8 +20,8 @@ impl Cluster {
         let mut config = layers
             .log_config(image.topic_configs(topic))
             .unwrap_or_else(|_| layers.log_defaults());
-        // Retention must not delete committed offsets just because the topic was created with the default policy.
-        if topic == OFFSETS_TOPIC && !config.cleanup_policy.compact {
+        // Retention must not delete coordinator state just because the topic was created with the default policy.
+        if matches!(topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;
         }
         TopicSettings::from(&config)

@@ -14,6 +14,9 @@ use crate::ids::NodeId;
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
 pub(crate) const GROUP_VERSION: &str = "group.version";
 
+/// Kafka's feature whose level 2 makes clients use transactions v2 (KIP-890).
+pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
+
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Feature {
@@ -26,7 +29,7 @@ pub(crate) struct Feature {
 }
 
 /// All supported features. The metadata version is first, since its record must precede those that depend on it.
-pub(crate) const FEATURES: [Feature; 3] = [
+pub(crate) const FEATURES: [Feature; 4] = [
     Feature {
         name: METADATA_VERSION,
         min: 1,
@@ -45,6 +48,13 @@ pub(crate) const FEATURES: [Feature; 3] = [
         name: GROUP_VERSION,
         min: 0,
         max: 1,
+        needs_metadata_version: 2,
+        can_downgrade: true,
+    },
+    Feature {
+        name: TRANSACTION_VERSION,
+        min: 0,
+        max: 2,
         needs_metadata_version: 2,
         can_downgrade: true,
     },
@@ -88,6 +98,10 @@ pub(crate) enum Capability {
     Groups,
     /// The consumer rebalance protocol (KIP-848).
     ConsumerProtocol,
+    /// `__transaction_state`, markers and `.txnindex`.
+    Transactions,
+    /// An epoch bump with every marker (KIP-890).
+    TransactionsV2,
 }
 
 impl Capability {
@@ -95,6 +109,8 @@ impl Capability {
     const fn requirement(self) -> (&'static str, &'static str, u16) {
         match self {
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
+            Self::Transactions => ("transactions", METADATA_VERSION, 2),
+            Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

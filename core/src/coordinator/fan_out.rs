@@ -1,16 +1,16 @@
-//! Splits a group request by shard, and merges the shards' responses.
+//! Splits a coordinator request by shard, and merges the shards' responses.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem::take,
 };
 
-use super::partition_for;
+use super::{partition_for, txn::ADD_PARTITIONS_BATCHED_SINCE};
 use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
     messages::{
-        ConsumerGroupDescribeRequestData, DeleteGroupsRequestData, DescribeGroupsRequestData,
-        OffsetFetchRequestData,
+        AddPartitionsToTxnRequestData, ConsumerGroupDescribeRequestData, DeleteGroupsRequestData,
+        DescribeGroupsRequestData, DescribeTransactionsRequestData, OffsetFetchRequestData,
     },
 };
 
@@ -82,7 +82,60 @@ pub(super) fn route(request: &mut RequestBody, version: i16, partitions: i32) ->
             )
         }
         RequestBody::ListGroups(_) => Route::All,
-        other => unreachable!("{:?} is not a group API", other.api()),
+        RequestBody::TxnOffsetCommit(request) => named(&request.group_id),
+        // The frontend sends one marker for one partition.
+        RequestBody::WriteTxnMarkers(request) => {
+            Route::One(request.markers[0].topics[0].partition_indexes[0])
+        }
+        other => route_transaction(other, version, partitions),
+    }
+}
+
+fn route_transaction(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
+    let named = |id: &str| match id {
+        "" => Route::Invalid(ErrorCode::InvalidRequest),
+        _ => Route::One(partition_for(id, partitions)),
+    };
+    match request {
+        RequestBody::InitProducerId(request) => named(
+            request
+                .transactional_id
+                .as_ref()
+                .map_or("", KafkaString::as_str),
+        ),
+        RequestBody::AddOffsetsToTxn(request) => named(request.transactional_id.as_str()),
+        RequestBody::EndTxn(request) => named(request.transactional_id.as_str()),
+        RequestBody::AddPartitionsToTxn(request) if version < ADD_PARTITIONS_BATCHED_SINCE => {
+            named(request.v3_and_below_transactional_id.as_str())
+        }
+        // One part per transaction, so that each can wait on its own.
+        RequestBody::AddPartitionsToTxn(request) => {
+            let (mut parts, mut order) = (Vec::new(), Order::default());
+            for transaction in take(&mut request.transactions) {
+                let id = transaction.transactional_id.as_str();
+                order.0.insert(id.to_owned(), parts.len());
+                let index = partition_for(id, partitions);
+                let part =
+                    AddPartitionsToTxnRequestData::default().with_transactions(vec![transaction]);
+                parts.push((index, RequestBody::AddPartitionsToTxn(part)));
+            }
+            Route::Split(parts, order)
+        }
+        RequestBody::DescribeTransactions(request) => {
+            let part = |ids| {
+                RequestBody::DescribeTransactions(
+                    DescribeTransactionsRequestData::default().with_transactional_ids(ids),
+                )
+            };
+            split(
+                take(&mut request.transactional_ids),
+                partitions,
+                |id| id,
+                part,
+            )
+        }
+        RequestBody::ListTransactions(_) => Route::All,
+        other => unreachable!("{:?} is not a coordinator API", other.api()),
     }
 }
 
@@ -121,7 +174,8 @@ fn split<T>(
 /// Adds one shard's response to those of the others.
 pub(super) fn merge(whole: &mut ResponseBody, part: ResponseBody) {
     use ResponseBody::{
-        ConsumerGroupDescribe, DeleteGroups, DescribeGroups, ListGroups, OffsetFetch,
+        AddPartitionsToTxn, ConsumerGroupDescribe, DeleteGroups, DescribeGroups,
+        DescribeTransactions, ListGroups, ListTransactions, OffsetFetch,
     };
     match (whole, part) {
         (OffsetFetch(whole), OffsetFetch(part)) => whole.groups.extend(part.groups),
@@ -136,6 +190,19 @@ pub(super) fn merge(whole: &mut ResponseBody, part: ResponseBody) {
             (0, _) => *whole = part,
             _ => {}
         },
+        (ListTransactions(whole), ListTransactions(part)) => {
+            match (whole.error_code, part.error_code) {
+                (0, 0) => whole.transaction_states.extend(part.transaction_states),
+                (0, _) => *whole = part,
+                _ => {}
+            }
+        }
+        (DescribeTransactions(whole), DescribeTransactions(part)) => {
+            whole.transaction_states.extend(part.transaction_states)
+        }
+        (AddPartitionsToTxn(whole), AddPartitionsToTxn(part)) => whole
+            .results_by_transaction
+            .extend(part.results_by_transaction),
         _ => unreachable!("only requests for several groups are split"),
     }
 }
@@ -151,6 +218,14 @@ impl Order {
             ResponseBody::ConsumerGroupDescribe(body) => {
                 self.sort(&mut body.groups, |group| &group.group_id)
             }
+            ResponseBody::DescribeTransactions(body) => self
+                .sort(&mut body.transaction_states, |state| {
+                    &state.transactional_id
+                }),
+            ResponseBody::AddPartitionsToTxn(body) => self
+                .sort(&mut body.results_by_transaction, |result| {
+                    &result.transactional_id
+                }),
             ResponseBody::DeleteGroups(body) => {
                 self.sort(&mut body.results, |group| &group.group_id)
             }

@@ -1,10 +1,21 @@
 //! Coordinators: state machines that store their state in the partitions of an internal topic.
 
+mod codec;
 mod fan_out;
 mod group;
+mod guard;
+mod markers;
 mod partitioning;
 mod runtime;
 mod service;
 mod shard;
+mod txn;
 
-pub(crate) use self::{partitioning::partition_for, service::GroupCoordinator};
+pub(crate) use self::{
+    group::txn_commit_error,
+    guard::VerificationGuard,
+    markers::markers_response,
+    partitioning::partition_for,
+    service::{CoordinatorRequest, GroupCoordinator},
+    txn::{BrokerCall, PartitionErrors, TransactionCoordinator, Verification},
+};

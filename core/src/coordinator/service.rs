@@ -1,4 +1,4 @@
-//! The group coordinator as the broker sees it: whole requests in, whole responses out.
+//! A coordinator as the broker sees it: whole requests in, whole responses out.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -7,6 +7,7 @@ use std::{
 };
 
 use super::{
+    VerificationGuard,
     fan_out::{self, Order, Route},
     group::GroupShard,
     runtime::{Config, Request, Runtime},
@@ -41,11 +42,23 @@ struct Part {
     request: Arc<RequestBody>,
 }
 
-/// The coordinator of all groups whose `__consumer_offsets` partition this broker leads.
+/// A request that the frontend hands to a coordinator.
 #[derive(Debug)]
-pub(crate) struct GroupCoordinator {
-    runtime: Runtime<GroupShard>,
-    /// A connection executes one group request at a time.
+pub(crate) struct CoordinatorRequest {
+    pub(crate) call: Call,
+    pub(crate) context: RequestContext,
+    pub(crate) body: RequestBody,
+    /// Set for a verified TxnOffsetCommit.
+    pub(crate) guard: Option<VerificationGuard>,
+}
+
+pub(crate) type GroupCoordinator = Coordinator<GroupShard>;
+
+/// The coordinator of all keys whose partition of the internal topic this broker leads.
+#[derive(Debug)]
+pub(crate) struct Coordinator<S> {
+    pub(super) runtime: Runtime<S>,
+    /// A connection executes one coordinator request at a time.
     pending: BTreeMap<ConnectionId, Pending>,
     parts: BTreeMap<ReplyToken, Part>,
     next_token: u64,
@@ -68,6 +81,12 @@ impl GroupCoordinator {
             commit_timeout_ms: u64::from(number("offsets.commit.timeout.ms")),
             load_buffer_bytes: number("offsets.load.buffer.size"),
         };
+        Self::with_config(config)
+    }
+}
+
+impl<S: Shard> Coordinator<S> {
+    pub(super) fn with_config(config: Config) -> Self {
         Self {
             runtime: Runtime::new(config),
             pending: BTreeMap::new(),
@@ -77,37 +96,33 @@ impl GroupCoordinator {
         }
     }
 
-    /// Queues a request for [`GroupCoordinator::run`].
+    /// Queues a request for [`Coordinator::run`].
     pub(crate) fn submit(
         &mut self,
         replicas: &ReplicaManager,
         env: &Env<'_>,
-        call: Call,
-        context: &RequestContext,
-        mut request: RequestBody,
+        request: CoordinatorRequest,
     ) {
-        let topic = env.cluster().image().topic(OFFSETS_TOPIC);
+        let CoordinatorRequest {
+            call,
+            context,
+            body: mut request,
+            guard,
+        } = request;
+        let topic = env.cluster().image().topic(self.runtime.topic());
         let partitions = topic.map_or(1, |topic| topic.partition_count());
         let route = fan_out::route(&mut request, call.version, partitions);
         let request = Arc::new(request);
-        let whole = |partition: i32| (partition, Arc::clone(&request));
         let (parts, order): (Vec<(i32, Arc<RequestBody>)>, _) = match route {
-            Route::One(partition) => (vec![whole(partition)], None),
-            Route::All => (
-                self.runtime
-                    .partitions(replicas, env)
-                    .into_iter()
-                    .map(whole)
-                    .collect(),
-                None,
-            ),
-            Route::Split(parts, order) => (
-                parts
-                    .into_iter()
-                    .map(|(at, part)| (at, Arc::new(part)))
-                    .collect(),
-                Some(order),
-            ),
+            Route::One(partition) => (vec![(partition, Arc::clone(&request))], None),
+            Route::All => {
+                let all = self.runtime.partitions(replicas, env).into_iter();
+                (all.map(|at| (at, Arc::clone(&request))).collect(), None)
+            }
+            Route::Split(parts, order) => {
+                let parts = parts.into_iter().map(|(at, part)| (at, Arc::new(part)));
+                (parts.collect(), Some(order))
+            }
             Route::Invalid(error) => return self.respond(call, &request, error),
         };
         if parts.is_empty() {
@@ -124,6 +139,7 @@ impl GroupCoordinator {
                 client_id: context.client_id.clone(),
                 client: call.client,
                 is_write: is_write(request.api()),
+                guard,
             };
             self.runtime.submit(replicas, env, partition, token, queued);
             self.parts.insert(
@@ -143,12 +159,12 @@ impl GroupCoordinator {
             response: None,
         };
         let earlier = self.pending.insert(connection, pending);
-        assert!(earlier.is_none(), "one group request per connection");
+        assert!(earlier.is_none(), "one request per connection");
     }
 
-    fn respond(&mut self, call: Call, request: &RequestBody, error: ErrorCode) {
+    pub(super) fn respond(&mut self, call: Call, request: &RequestBody, error: ErrorCode) {
         self.ready
-            .push_back((call, error_response(request, call.version, error)));
+            .push_back((call, error_response::<S>(request, call.version, error)));
     }
 
     /// Takes a response whose state is committed.
@@ -159,8 +175,9 @@ impl GroupCoordinator {
                 .pending
                 .remove(&part.connection)
                 .expect("a part belongs to a request");
-            let mut response = result
-                .unwrap_or_else(|error| error_response(&part.request, pending.call.version, error));
+            let mut response = result.unwrap_or_else(|error| {
+                error_response::<S>(&part.request, pending.call.version, error)
+            });
             if let Some(mut whole) = pending.response.take() {
                 fan_out::merge(&mut whole, response);
                 response = whole;
@@ -237,17 +254,25 @@ const fn is_write(api: ApiKey) -> bool {
             | ApiKey::OffsetCommit
             | ApiKey::OffsetDelete
             | ApiKey::DeleteGroups
+            | ApiKey::TxnOffsetCommit
+            | ApiKey::WriteTxnMarkers
+            | ApiKey::InitProducerId
+            | ApiKey::AddPartitionsToTxn
+            | ApiKey::AddOffsetsToTxn
+            | ApiKey::EndTxn
     )
 }
 
 /// Builds the response for a runtime error, with Kafka's substitutions.
-fn error_response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
+fn error_response<S: Shard>(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
     let error = match (request.api(), error) {
         // Java consumers before 3.9 do not retry this code.
         (ApiKey::OffsetFetch, ErrorCode::CoordinatorNotAvailable) => ErrorCode::NotCoordinator,
         // The shard has moved, and its new broker lists its groups.
-        (ApiKey::ListGroups, ErrorCode::NotCoordinator) => ErrorCode::None,
+        (ApiKey::ListGroups | ApiKey::ListTransactions, ErrorCode::NotCoordinator) => {
+            ErrorCode::None
+        }
         _ => error,
     };
-    GroupShard::error_response(request, version, error)
+    S::error_response(request, version, error)
 }

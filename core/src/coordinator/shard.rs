@@ -7,14 +7,21 @@
 //! The records of one step share a batch if they fit in one. Otherwise they are split, so a shard
 //! must be able to load from any prefix of its records.
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use bytes::Bytes;
 
 use crate::{
+    batch::{Marker, ProducerState},
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
+    ids::TopicPartition,
     planted::PlantedSet,
-    protocol::{ErrorCode, RequestBody, ResponseBody},
+    protocol::{
+        ErrorCode, RequestBody, ResponseBody,
+        messages::write_txn_markers_request::WritableTxnMarker,
+    },
     time::{Instant, Now},
 };
 
@@ -58,6 +65,19 @@ pub(crate) struct Effects {
     pub(crate) records: Vec<ShardRecord>,
     pub(crate) responses: Vec<(ReplyToken, ResponseBody)>,
     pub(crate) events: Vec<Event>,
+    /// Makes the records part of this producer's transaction.
+    pub(crate) producer: Option<ProducerState>,
+    /// Appended after the records.
+    pub(crate) marker: Option<Marker>,
+    pub(crate) tasks: Vec<Task>,
+}
+
+/// Work for a transactional id outside its shard. It starts once every record emitted so far is committed.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// The marker lacks its topics and coordinator epoch.
+    WriteMarkers(Arc<str>, WritableTxnMarker, BTreeSet<TopicPartition>),
+    AllocateProducerId(Arc<str>),
 }
 
 /// A record of a known type that cannot be decoded. The shard must not serve.
@@ -72,6 +92,18 @@ pub(crate) trait Shard {
 
     /// Applies a stored record. Only called before [`Shard::on_loaded`].
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord>;
+
+    /// Applies a stored record of a transaction.
+    fn replay_transactional(
+        &mut self,
+        _producer_id: i64,
+        _key: &[u8],
+        _value: Option<&[u8]>,
+    ) -> Result<(), CorruptRecord> {
+        Err(CorruptRecord("unexpected transactional record"))
+    }
+
+    fn replay_marker(&mut self, _marker: Marker) {}
 
     /// Starts timers and catches up with the metadata image.
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects);

@@ -3,7 +3,8 @@
 use super::{
     Call, Frontend, RequestContext, Services, admin, alter_configs, config_resources,
     delete_records, describe, describe_producers, fetch, find_coordinator, leader_epoch,
-    list_offsets, log_dirs, metadata, produce, producer_ids, quorum, topic_partitions,
+    list_offsets, log_dirs, markers, metadata, produce, producer_ids, quorum, topic_partitions,
+    verification,
 };
 use crate::{
     controller::{AnyRequest, ControllerRequest},
@@ -29,11 +30,14 @@ impl Frontend {
         let listener = self.listeners.get(usize::from(context.listener));
         let is_broker = listener.is_none_or(|listener| !listener.is_controller());
         match body {
-            RequestBody::Produce(request) => produce::execute(self, services, call, request),
+            RequestBody::Produce(ref request) if request.transactional_id.is_some() => {
+                verification::execute(self, services, call, context, body)
+            }
+            RequestBody::Produce(request) => produce::execute(self, services, call, request, None),
             RequestBody::Fetch(_) if !is_broker => quorum::execute(self, services, call, &body),
             RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
             RequestBody::InitProducerId(request) => {
-                producer_ids::execute(self, services, call, &request);
+                producer_ids::execute(self, services, call, context, request);
             }
             RequestBody::DescribeProducers(request) => {
                 describe_producers::execute(self, services, call, request);
@@ -67,44 +71,18 @@ impl Frontend {
             | RequestBody::ListGroups(_)
             | RequestBody::DescribeGroups(_)
             | RequestBody::ConsumerGroupDescribe(_)
-            | RequestBody::DeleteGroups(_) => {
-                self.group_requests.push_back((call, context.clone(), body));
+            | RequestBody::DeleteGroups(_)
+            | RequestBody::AddPartitionsToTxn(_)
+            | RequestBody::AddOffsetsToTxn(_)
+            | RequestBody::EndTxn(_)
+            | RequestBody::DescribeTransactions(_)
+            | RequestBody::ListTransactions(_) => self.coordinate(call, context, body, None),
+            RequestBody::TxnOffsetCommit(_) => {
+                verification::execute(self, services, call, context, body)
             }
-            RequestBody::AddPartitionsToTxn(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::AddPartitionsToTxn(Default::default()),
-            ),
-            RequestBody::AddOffsetsToTxn(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::AddOffsetsToTxn(Default::default()),
-            ),
-            RequestBody::EndTxn(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::EndTxn(Default::default()),
-            ),
-            RequestBody::WriteTxnMarkers(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::WriteTxnMarkers(Default::default()),
-            ),
-            RequestBody::TxnOffsetCommit(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::TxnOffsetCommit(Default::default()),
-            ),
-            RequestBody::DescribeTransactions(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::DescribeTransactions(Default::default()),
-            ),
-            RequestBody::ListTransactions(_) => self.answer(
-                services,
-                call,
-                crate::protocol::ResponseBody::ListTransactions(Default::default()),
-            ),
+            RequestBody::WriteTxnMarkers(request) => {
+                markers::execute(self, services, call, context, request)
+            }
             RequestBody::DescribeCluster(request) if !is_broker => {
                 describe::controllers(self, services, call, &request);
             }

@@ -11,7 +11,7 @@ use crate::{
     cluster::{Cluster, ReplyTo},
     controller::{
         AnyReply, Capability, ControllerReply, ControllerRequest,
-        decide::{MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, creatable},
+        decide::{MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, creatable},
     },
     coordinator::partition_for,
     event::Event,
@@ -36,7 +36,7 @@ const CREATION_WAIT_MS: u64 = 2_000;
 /// Clients retry silently and forever, so the operator gets a warning this often.
 const WARNING_INTERVAL_MS: u64 = 60_000;
 
-/// Requests that wait for `__consumer_offsets`.
+/// Requests that wait for an internal topic.
 #[derive(Debug, Default)]
 pub(super) struct CoordinatorLookups {
     waiting: BTreeMap<ConnectionId, Lookup>,
@@ -50,6 +50,7 @@ pub(super) struct CoordinatorLookups {
 struct Lookup {
     call: Call,
     listener: u16,
+    topic: &'static str,
     keys: Vec<KafkaString>,
 }
 
@@ -86,9 +87,13 @@ impl CoordinatorLookups {
         }
     }
 
-    fn take_waiting(&mut self) -> impl Iterator<Item = Lookup> + use<> {
-        self.deadline = None;
-        std::mem::take(&mut self.waiting).into_values()
+    fn take_waiting(&mut self, is_ready: impl Fn(&str) -> bool) -> Vec<Lookup> {
+        let ready = self
+            .waiting
+            .extract_if(.., |_, lookup| is_ready(lookup.topic));
+        let ready = ready.map(|(_, lookup)| lookup).collect();
+        self.deadline.take_if(|_| self.waiting.is_empty());
+        ready
     }
 
     fn warn(&mut self, services: &mut Services<'_>, event: Event) {
@@ -115,21 +120,26 @@ pub(super) fn execute(
     } else {
         vec![request.key]
     };
+    let (topic, capability) = match request.key_type {
+        TRANSACTION => (TRANSACTIONS_TOPIC, Capability::Transactions),
+        _ => (OFFSETS_TOPIC, Capability::Groups),
+    };
     let lookup = Lookup {
+        topic,
         call,
         listener: context.listener,
         keys,
     };
     match (request.key_type, call.version) {
-        (GROUP, _) => {}
-        (TRANSACTION, _) | (SHARE, SHARE_SINCE..) => {
+        (GROUP | TRANSACTION, _) => {}
+        (SHARE, SHARE_SINCE..) => {
             frontend.coordinators.warn(
                 services,
                 Event::CoordinatorWanted {
                     client: call.client,
                 },
             );
-            let message = "Transactions and share groups are not supported.";
+            let message = "Share groups are not supported.";
             return lookup.reject(
                 frontend,
                 services,
@@ -143,7 +153,7 @@ pub(super) fn execute(
         }
     }
     let image = services.cluster.image();
-    if let Err(reason) = image.require(Capability::Groups) {
+    if let Err(reason) = image.require(capability) {
         lookup.reject(
             frontend,
             services,
@@ -154,11 +164,11 @@ pub(super) fn execute(
             .coordinators
             .warn(services, Event::CoordinatorUnavailable { reason });
     }
-    if image.topic(OFFSETS_TOPIC).is_some() || lookup.keys.is_empty() {
+    if image.topic(topic).is_some() || lookup.keys.is_empty() {
         return lookup.respond(frontend, services);
     }
     let lookups = &mut frontend.coordinators;
-    lookups.create_topic(services, call, context, OFFSETS_TOPIC);
+    lookups.create_topic(services, call, context, topic);
     lookups.waiting.insert(call.token.connection, lookup);
     let deadline = services.now.instant.plus_millis(CREATION_WAIT_MS);
     lookups.deadline.get_or_insert(deadline);
@@ -175,11 +185,18 @@ pub(super) fn on_created(
     let AnyReply::Public(ControllerReply::CreateTopics(response)) = reply else {
         return;
     };
-    let Some(topic) = response.topics.first().filter(|_| name == OFFSETS_TOPIC) else {
+    let Some(topic) = response
+        .topics
+        .first()
+        .filter(|_| matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC))
+    else {
         return;
     };
     let advice = match ErrorCode::from_code(topic.error_code) {
         Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => return,
+        Some(ErrorCode::InvalidReplicationFactor) if name == TRANSACTIONS_TOPIC => {
+            " Start more brokers, or lower transaction.state.log.replication.factor."
+        }
         Some(ErrorCode::InvalidReplicationFactor) => {
             " Start more brokers, or lower offsets.topic.replication.factor."
         }
@@ -190,7 +207,7 @@ pub(super) fn on_created(
         "cannot create {name} (error {}). {message}{advice}",
         topic.error_code
     );
-    for lookup in frontend.coordinators.take_waiting() {
+    for lookup in frontend.coordinators.take_waiting(|topic| topic == name) {
         lookup.reject(
             frontend,
             services,
@@ -205,16 +222,18 @@ pub(super) fn on_created(
 
 /// Responds to the waiting requests if the topic exists or their time is up.
 pub(super) fn resume(frontend: &mut Frontend, services: &mut Services<'_>) {
-    if let Some(deadline) = frontend.coordinators.deadline
-        && (deadline <= services.now.instant
-            || services.cluster.image().topic(OFFSETS_TOPIC).is_some())
-    {
-        release_all(frontend, services);
+    if let Some(deadline) = frontend.coordinators.deadline {
+        let is_ready = |topic: &str| {
+            deadline <= services.now.instant || services.cluster.image().topic(topic).is_some()
+        };
+        for lookup in frontend.coordinators.take_waiting(is_ready) {
+            lookup.respond(frontend, services);
+        }
     }
 }
 
 pub(super) fn release_all(frontend: &mut Frontend, services: &mut Services<'_>) {
-    for lookup in frontend.coordinators.take_waiting() {
+    for lookup in frontend.coordinators.take_waiting(|_| true) {
         lookup.respond(frontend, services);
     }
 }
@@ -224,7 +243,7 @@ impl Lookup {
         let listener = frontend.listeners.get(usize::from(self.listener));
         let listener = listener.map_or("", |listener| &listener.name);
         let coordinators = self.keys.into_iter().map(|key| {
-            find(services.cluster, listener, &key)
+            find(services.cluster, listener, self.topic, &key)
                 .unwrap_or_else(|| failure(key, ErrorCode::CoordinatorNotAvailable))
         });
         let response =
@@ -249,16 +268,16 @@ impl Lookup {
     }
 }
 
-fn find(cluster: &Cluster, listener: &str, group: &KafkaString) -> Option<Coordinator> {
-    let topic = cluster.image().topic(OFFSETS_TOPIC)?;
+fn find(cluster: &Cluster, listener: &str, topic: &str, key: &KafkaString) -> Option<Coordinator> {
+    let topic = cluster.image().topic(topic)?;
     let leader = topic
-        .partition(partition_for(group.as_str(), topic.partition_count()))?
+        .partition(partition_for(key.as_str(), topic.partition_count()))?
         .leader;
     let (_, endpoint, _) = cluster
         .live_brokers(listener)
         .find(|(node, ..)| *node == leader)?;
     Some(Coordinator {
-        key: group.clone(),
+        key: key.clone(),
         node_id: leader.0,
         host: text(&endpoint.host),
         port: i32::from(endpoint.port),

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use crate::{
     boundary::{self, Output},
     config::MemoryBudget,
+    coordinator::{CoordinatorRequest, VerificationGuard},
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
@@ -36,7 +37,9 @@ mod fetch;
 mod find_coordinator;
 mod leader_epoch;
 mod list_offsets;
+mod local;
 mod log_dirs;
+mod markers;
 mod metadata;
 mod opening;
 mod produce;
@@ -46,6 +49,7 @@ mod reply;
 mod services;
 mod session_ids;
 mod topic_partitions;
+mod verification;
 
 use self::{
     fetch::News,
@@ -79,8 +83,11 @@ pub(crate) struct Frontend {
     deletes: delete_records::PendingDeletes,
     peers: quorum::PeerRequests,
     coordinators: find_coordinator::CoordinatorLookups,
-    /// Requests that the broker has yet to route to the group coordinator.
-    group_requests: VecDeque<(Call, RequestContext, RequestBody)>,
+    /// Requests that the broker has yet to route to a coordinator.
+    coordinator_requests: VecDeque<CoordinatorRequest>,
+    verifications: verification::Verifications,
+    markers: markers::PendingMarkers,
+    local: local::LocalCalls,
 }
 
 impl Frontend {
@@ -106,7 +113,10 @@ impl Frontend {
             deletes: delete_records::PendingDeletes::default(),
             peers: quorum::PeerRequests::default(),
             coordinators: find_coordinator::CoordinatorLookups::default(),
-            group_requests: VecDeque::new(),
+            coordinator_requests: VecDeque::new(),
+            verifications: verification::Verifications::default(),
+            markers: markers::PendingMarkers::default(),
+            local: local::LocalCalls::default(),
         }
     }
 
@@ -146,6 +156,7 @@ impl Frontend {
         self.fetches.on_closed(connection);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
+        self.verifications.on_closed(connection);
         if self.opening.on_closed(connection) || self.produces.is_suspended(connection) {
             self.connections.abandon(connection, outputs);
         } else {
@@ -207,6 +218,9 @@ impl Frontend {
     /// Continues the request that started an append, read or lookup.
     pub(crate) fn on_completed(&mut self, services: &mut Services<'_>, completed: Completed) {
         match completed {
+            Completed::Append(token, result) if token.request >= markers::FIRST_REQUEST => {
+                markers::on_acknowledged(self, services, token, result);
+            }
             Completed::Append(token, result) => {
                 produce::on_acknowledged(self, services, token, result);
             }
@@ -246,12 +260,28 @@ impl Frontend {
         find_coordinator::resume(self, services);
     }
 
-    pub(crate) fn poll_group_request(&mut self) -> Option<(Call, RequestContext, RequestBody)> {
-        self.group_requests.pop_front()
+    fn coordinate(
+        &mut self,
+        call: Call,
+        context: &RequestContext,
+        body: RequestBody,
+        guard: Option<VerificationGuard>,
+    ) {
+        self.coordinator_requests.push_back(CoordinatorRequest {
+            call,
+            context: context.clone(),
+            body,
+            guard,
+        });
+    }
+
+    pub(crate) fn poll_coordinator_request(&mut self) -> Option<CoordinatorRequest> {
+        self.coordinator_requests.pop_front()
     }
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
         produce::on_timeout(self, services);
+        markers::on_timeout(self, services);
         list_offsets::on_timeout(self, services);
         fetch::on_timeout(self, services);
         delete_records::on_timeout(self, services);
@@ -261,6 +291,7 @@ impl Frontend {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let deadlines = [
             self.produces.deadline(),
+            self.markers.deadline(),
             self.lookups.deadline(),
             self.fetches.deadline(),
             self.deletes.deadline(),
@@ -334,6 +365,9 @@ impl Frontend {
         call: Call,
         body: impl Into<ResponseBody>,
     ) {
+        if call.token.connection.is_dialled() {
+            return self.respond_locally(services, call, body.into());
+        }
         let written = match call.envelope {
             None => encode_response(call.version, call.correlation_id, body.into()),
             Some(outer) => forwarding::answer(call.version, call.correlation_id, body.into())
@@ -389,6 +423,7 @@ impl Frontend {
         self.fetches.on_closed(connection);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
+        self.verifications.on_closed(connection);
     }
 }
 

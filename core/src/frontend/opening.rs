@@ -155,6 +155,11 @@ fn named_slots(
                 }
             }
         }
+        RequestBody::TxnOffsetCommit(request) => {
+            if let Some(slot) = super::verification::offsets_slot(services, &request.group_id) {
+                found(services, slot);
+            }
+        }
         RequestBody::WriteTxnMarkers(request) => {
             for topic in request.markers.iter().flat_map(|marker| &marker.topics) {
                 let name = TopicRef::Name(topic.name.as_str());
@@ -166,7 +171,6 @@ fn named_slots(
         RequestBody::AddPartitionsToTxn(_)
         | RequestBody::AddOffsetsToTxn(_)
         | RequestBody::EndTxn(_)
-        | RequestBody::TxnOffsetCommit(_)
         | RequestBody::DescribeTransactions(_)
         | RequestBody::ListTransactions(_)
         | RequestBody::AllocateProducerIds(_)

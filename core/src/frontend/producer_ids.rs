@@ -2,12 +2,12 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{Call, Frontend, Services};
+use super::{Call, Frontend, RequestContext, Services};
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
     controller::Capability,
     protocol::{
-        ErrorCode,
+        ErrorCode, RequestBody,
         messages::{InitProducerIdRequestData, InitProducerIdResponseData},
     },
 };
@@ -46,7 +46,8 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
-    request: &InitProducerIdRequestData,
+    context: &RequestContext,
+    request: InitProducerIdRequestData,
 ) {
     // Without a transactional id the current id and epoch are ignored, but they must come as a pair.
     let is_pair =
@@ -54,8 +55,21 @@ pub(super) fn execute(
     let error = match &request.transactional_id {
         _ if !is_pair => ErrorCode::InvalidRequest,
         Some(id) if id.as_str().is_empty() => ErrorCode::InvalidRequest,
-        // Transactions are not supported, and clients do not retry this error.
-        Some(_) => ErrorCode::TransactionalIdAuthorizationFailed,
+        Some(_) => {
+            let max_ms = services
+                .cluster
+                .layers()
+                .broker_number("transaction.max.timeout.ms");
+            if (1..=max_ms.unwrap_or(0)).contains(&request.transaction_timeout_ms.into()) {
+                return frontend.coordinate(
+                    call,
+                    context,
+                    RequestBody::InitProducerId(request),
+                    None,
+                );
+            }
+            ErrorCode::InvalidTransactionTimeout
+        }
         // Retriable: this broker may be the last to learn that the feature level was raised.
         None if !services.cluster.image().supports(Capability::ProducerIds)
             || frontend.producer_ids.waiting.len() >= WAITING_MAX =>

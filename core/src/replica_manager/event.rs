@@ -58,6 +58,7 @@ pub(crate) enum Origin {
     /// The frontend. Its tag is zero, so it uses its ids as they are.
     Client = 0,
     GroupCoordinator = 1,
+    TransactionCoordinator = 2,
 }
 
 impl Origin {
@@ -77,6 +78,7 @@ impl Origin {
         let origin = match (id & Self::MASK) >> Self::SHIFT {
             0 => Self::Client,
             1 => Self::GroupCoordinator,
+            2 => Self::TransactionCoordinator,
             tag => unreachable!("no caller has tag {tag}"),
         };
         (origin, id & !Self::MASK)

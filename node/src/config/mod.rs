@@ -31,6 +31,13 @@ pub(crate) use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
 use quorum::Roles;
 
+/// The settings whose defaults need several brokers.
+const INTERNAL_TOPIC_REPLICAS: [&str; 3] = [
+    "offsets.topic.replication.factor",
+    "transaction.state.log.replication.factor",
+    "transaction.state.log.min.isr",
+];
+
 /// Everything a node needs to know to start.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
@@ -168,8 +175,9 @@ impl NodeConfig {
             && !listeners.iter().any(ListenerConfig::is_controller)
         {
             // No other broker can join this node, so Kafka's default of 3 could never be met.
-            let factor = properties.entry("offsets.topic.replication.factor".to_owned());
-            factor.or_insert_with(|| "1".to_owned());
+            for name in INTERNAL_TOPIC_REPLICAS {
+                properties.entry(name.to_owned()).or_insert("1".to_owned());
+            }
         }
         let limits = Limits {
             listeners_of_nodes: listeners_of_nodes(&settings, &listeners),

@@ -99,11 +99,20 @@ pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
             .unwrap_or(-1);
         topic.replication_factor = number(factor).and_then(|n| n.try_into().ok()).unwrap_or(-1);
         let segment_bytes = number(segment_bytes).map(|bytes| bytes.to_string());
-        let configs = [
+        let mut configs = vec![
             ("cleanup.policy", Some("compact".to_owned())),
-            ("compression.type", Some("producer".to_owned())),
             ("segment.bytes", segment_bytes),
         ];
+        if name == super::TRANSACTIONS_TOPIC {
+            let min_isr = number("transaction.state.log.min.isr").map(|count| count.to_string());
+            configs.extend([
+                ("compression.type", Some("uncompressed".to_owned())),
+                ("min.insync.replicas", min_isr),
+                ("unclean.leader.election.enable", Some("false".to_owned())),
+            ]);
+        } else {
+            configs.insert(1, ("compression.type", Some("producer".to_owned())));
+        }
         for (config, value) in configs {
             topic.configs.push(CreatableTopicConfig {
                 name: wire_string(config),

@@ -87,12 +87,11 @@ fn add_partitions(
         .topic(request.name.as_str())
         .ok_or(ApiError::bare(ErrorCode::UnknownTopicOrPartition))?;
     let additional = additional(topic, request)?;
-    if request.name.as_str() == super::OFFSETS_TOPIC {
-        let message = "Adding partitions to __consumer_offsets would separate groups from their committed offsets.";
-        return Err(ApiError::new(
-            ErrorCode::InvalidPartitions,
-            message.to_owned(),
-        ));
+    if let name @ (super::OFFSETS_TOPIC | super::TRANSACTIONS_TOPIC) = request.name.as_str() {
+        let message = format!(
+            "Adding partitions to {name} would separate coordinators from their stored state."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
     if let Some(assignments) = &request.assignments
         && i32::try_from(assignments.len()) != Ok(additional)

@@ -41,7 +41,10 @@ pub use self::{
     sweep::{SLICE_PARTITIONS_MAX, Slice, Sweep, sweep_slice},
     topic_name::{INTERNAL_TOPICS, invalid_topic_name, is_internal_topic},
 };
-pub(crate) use self::{auto_create::creatable, topic_name::OFFSETS_TOPIC};
+pub(crate) use self::{
+    auto_create::creatable,
+    topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+};
 
 pub(crate) use self::{config_target::ConfigTarget, replace_configs::legacy_result};
 pub(super) use self::{

@@ -15,6 +15,7 @@ use super::{
     step::Step,
 };
 use crate::{
+    batch::Marker,
     coordinator::shard::CorruptRecord,
     planted::{Planted, PlantedSet},
 };
@@ -58,10 +59,40 @@ impl Loader {
             Key::CurrentAssignment(member) => put(&mut consumer.currents, member, decode(value)?),
             Key::Regex(regex) => put(&mut consumer.regexes, regex, decode(value)?),
         }
-        if group.offsets.len() == 0 && group.classic.is_none() && group.consumer.is_empty() {
+        if group.is_empty() {
             self.0.remove(id);
         }
         Ok(())
+    }
+
+    /// Returns the group of the offset.
+    pub(super) fn replay_pending(
+        &mut self,
+        producer_id: i64,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<Id, CorruptRecord> {
+        let (Some((id, Key::Offset(topic, partition))), Some(offset)) =
+            (Key::decode(key)?, decode(value)?)
+        else {
+            return Err(CorruptRecord("a transactional record is not an offset"));
+        };
+        let id = Id::from(id);
+        self.0
+            .entry(id.clone())
+            .or_default()
+            .offsets
+            .insert_pending(producer_id, topic, partition, offset);
+        Ok(id)
+    }
+
+    pub(super) fn replay_marker(&mut self, id: &str, marker: Marker) {
+        if let Some(group) = self.0.get_mut(id) {
+            group.offsets.end_transaction(marker);
+            if group.is_empty() {
+                self.0.remove(id);
+            }
+        }
     }
 
     pub(super) fn into_groups(self) -> BTreeMap<Id, StoredGroup> {
@@ -70,6 +101,10 @@ impl Loader {
 }
 
 impl StoredGroup {
+    fn is_empty(&self) -> bool {
+        self.offsets.len() == 0 && self.classic.is_none() && self.consumer.is_empty()
+    }
+
     pub(super) fn restore(self, step: &mut Step<'_>) -> Group {
         let membership = if self.consumer.is_empty() {
             Membership::Classic(

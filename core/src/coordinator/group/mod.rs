@@ -29,12 +29,19 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
+pub(super) use self::consumer::Matcher;
+pub(crate) use self::offsets::txn_commit_error;
 use self::{
-    loader::Loader, membership::Membership, offsets::Offsets, settings::Settings, step::Step,
+    loader::Loader,
+    membership::Membership,
+    offsets::{Offsets, OpenTransactions},
+    settings::Settings,
+    step::Step,
     timers::Timers,
 };
 use super::shard::{Caller, CorruptRecord, Effects, Shard, ShardContext};
 use crate::{
+    batch::Marker,
     config::Layers,
     controller::image::{Change, ResourceKind},
     planted::PlantedSet,
@@ -70,7 +77,7 @@ impl Group {
     }
 
     fn delete(&mut self, step: &mut Step<'_>) {
-        self.offsets.remove_if(step, |_, _| true);
+        self.offsets.purge(step, |_, _| true);
         self.membership.delete(step);
     }
 }
@@ -80,6 +87,7 @@ impl Group {
 pub(crate) struct GroupShard {
     settings: Settings,
     loader: Loader,
+    transactions: OpenTransactions,
     groups: BTreeMap<Id, Group>,
     /// The sum of [`Group::bytes`].
     bytes: usize,
@@ -222,8 +230,47 @@ impl GroupShard {
             RequestBody::DeleteGroups(request) => {
                 admin::delete(self, context, effects, request).into()
             }
-            other => unreachable!("{:?} is not a group API", other.api()),
+            other => self.dispatch_transactional(context, caller, other, effects),
         }))
+    }
+
+    fn dispatch_transactional(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) -> ResponseBody {
+        match request {
+            RequestBody::TxnOffsetCommit(request) => {
+                let id = request.group_id.as_str();
+                let response = self.update(context, effects, id, |group, step| {
+                    offsets::txn_commit(group, step, caller.version, request)
+                });
+                if !effects.records.is_empty() {
+                    self.transactions
+                        .entry(request.producer_id)
+                        .or_default()
+                        .insert(id.into());
+                }
+                response.into()
+            }
+            RequestBody::WriteTxnMarkers(request) => {
+                let marker = Marker::from(&request.markers[0]);
+                for id in self
+                    .transactions
+                    .remove(&marker.producer_id)
+                    .unwrap_or_default()
+                {
+                    self.update(context, effects, &id, |group, _| {
+                        group.offsets.end_transaction(marker)
+                    });
+                }
+                effects.marker = Some(marker);
+                super::markers_response(request, ErrorCode::None).into()
+            }
+            other => unreachable!("{:?} is not a group API", other.api()),
+        }
     }
 }
 
@@ -232,6 +279,7 @@ impl Shard for GroupShard {
         Self {
             settings: Settings::read(layers),
             loader: Loader::default(),
+            transactions: OpenTransactions::new(),
             groups: BTreeMap::new(),
             bytes: 0,
             timers: Timers::default(),
@@ -245,6 +293,27 @@ impl Shard for GroupShard {
 
     fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
         self.loader.replay(key, value, self.planted)
+    }
+
+    fn replay_transactional(
+        &mut self,
+        producer_id: i64,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), CorruptRecord> {
+        let id = self.loader.replay_pending(producer_id, key, value)?;
+        self.transactions.entry(producer_id).or_default().insert(id);
+        Ok(())
+    }
+
+    fn replay_marker(&mut self, marker: Marker) {
+        for id in self
+            .transactions
+            .remove(&marker.producer_id)
+            .unwrap_or_default()
+        {
+            self.loader.replay_marker(&id, marker);
+        }
     }
 
     fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {

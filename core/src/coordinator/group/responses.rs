@@ -1,6 +1,7 @@
 //! Error responses, and the bound on response size.
 
 use super::offsets;
+use crate::coordinator::markers_response;
 use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
     messages::{
@@ -30,7 +31,7 @@ pub(super) fn code_of<T>(result: &Result<T, ErrorCode>) -> i16 {
 
 /// An error with a message for the client.
 #[derive(Debug)]
-pub(super) struct Rejection {
+pub(crate) struct Rejection {
     pub(super) code: ErrorCode,
     pub(super) message: KafkaString,
 }
@@ -148,6 +149,10 @@ pub(super) fn error_response(
         RequestBody::OffsetDelete(_) => top_level!(OffsetDeleteResponseData),
         RequestBody::ConsumerGroupHeartbeat(_) => top_level!(ConsumerGroupHeartbeatResponseData),
         RequestBody::OffsetCommit(request) => offsets::commit_error(request, error).into(),
+        RequestBody::TxnOffsetCommit(request) => {
+            offsets::txn_commit_error(request, version, error).into()
+        }
+        RequestBody::WriteTxnMarkers(request) => markers_response(request, error).into(),
         RequestBody::OffsetFetch(request) => offsets::fetch_error(request, version, error).into(),
         RequestBody::DeleteGroups(request) => per_group!(
             request.groups_names,

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use rand_chacha::rand_core::Rng;
 
 use super::{
-    Replica, Request, Resources,
+    Replica, Request, Resources, ShardId,
     loader::Loader,
     writer::{Writer, max_record_bytes},
 };
 use crate::{
-    controller::image::Change,
     coordinator::shard::{Caller, Effects, ReplyToken, Shard, ShardContext},
     event::Event,
     ids::Epoch,
@@ -117,19 +116,23 @@ impl<S: Shard> Hosted<S> {
         }
     }
 
-    /// Notifies a loaded shard. The next step writes the effects, if this broker still leads.
-    pub(super) fn on_metadata(
+    pub(super) const fn is_active(&self) -> bool {
+        matches!(self.state, State::Active(..))
+    }
+
+    /// Changes a loaded shard. The next step writes the effects, if this broker still leads.
+    pub(super) fn update(
         &mut self,
         replicas: &ReplicaManager,
         env: &Env<'_>,
-        change: Option<&Change>,
+        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects),
     ) {
         if let State::Active(shard, _) = &mut self.state
             && let Some(partition) = replicas.partitions().get(self.slot)
         {
-            shard.on_metadata(
+            change(
+                shard,
                 &context(env, partition, self.other_shards_bytes),
-                change,
                 &mut self.effects,
             );
         }
@@ -265,6 +268,11 @@ impl<S: Shard> Hosted<S> {
                     .push_back((token, Err(ErrorCode::CoordinatorNotAvailable)));
                 continue;
             }
+            if let Err(error) = request.check_producer(replica.partition(), replica.env.io.planted)
+            {
+                resources.replies.push_back((token, Err(error)));
+                continue;
+            }
             let caller = Caller {
                 token,
                 version: request.version,
@@ -280,6 +288,14 @@ impl<S: Shard> Hosted<S> {
             writer.write(replica, &mut self.effects)?;
         }
         writer.release(replica, &mut resources.replies);
+        let id = ShardId {
+            index: replica.partition().name().partition,
+            epoch: self.epoch,
+            load: self.load,
+        };
+        while let Some(task) = writer.poll_task(replica.partition().high_watermark()) {
+            resources.tasks.push_back((id, task));
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@
 
 use super::Replica;
 use crate::{
-    batch::{BatchIter, Records},
+    batch::{BatchIter, HEADER_SIZE, Marker, Records},
     coordinator::shard::Shard,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
@@ -147,14 +147,22 @@ impl Loader {
         }
         for batch in BatchIter::new(&bytes, 0) {
             let batch = batch?;
-            if batch.header().attributes().is_control() {
+            let header = batch.header();
+            if header.attributes().is_control() {
+                if let Some(marker) = Marker::read(header, &batch.bytes()[HEADER_SIZE..]) {
+                    shard.replay_marker(marker);
+                }
                 continue;
             }
             for record in &Records::open(batch.bytes(), DECOMPRESSED_BYTES_MAX)? {
                 let record = record?;
                 self.next = record.offset;
                 if let Some(key) = record.key {
-                    shard.replay(key, record.value)?;
+                    if header.attributes().is_transactional() {
+                        shard.replay_transactional(header.producer_id(), key, record.value)?;
+                    } else {
+                        shard.replay(key, record.value)?;
+                    }
                     self.records += 1;
                 }
             }

@@ -14,10 +14,14 @@ use std::{
 };
 
 use self::{hosted::Hosted, loader::Throttle};
-use super::shard::{ReplyToken, Shard};
+use super::{
+    VerificationGuard,
+    shard::{Effects, ReplyToken, Shard, ShardContext, Task},
+};
 use crate::{
     controller::{Capability, image::Change},
-    ids::Uuid,
+    ids::{Epoch, Uuid},
+    planted::PlantedSet,
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
@@ -44,6 +48,44 @@ pub(super) struct Request {
     pub(super) client: IpAddr,
     /// Whether the request is rejected while the ISR is below `min.insync.replicas`.
     pub(super) is_write: bool,
+    pub(super) guard: Option<VerificationGuard>,
+}
+
+impl Request {
+    /// Checks a transactional write against the log's producer state, before the shard changes its memory.
+    fn check_producer(&self, partition: &Partition, planted: PlantedSet) -> Result<(), ErrorCode> {
+        let producers = partition.log().producers();
+        match &*self.body {
+            RequestBody::WriteTxnMarkers(request) => {
+                producers.check_marker(&request.markers[0], planted)
+            }
+            RequestBody::TxnOffsetCommit(request) => {
+                if request.producer_id < 0 {
+                    Err(ErrorCode::InvalidProducerIdMapping)
+                } else if request.producer_epoch
+                    < producers
+                        .get(request.producer_id)
+                        .map_or(0, |entry| entry.epoch)
+                {
+                    Err(ErrorCode::InvalidProducerEpoch)
+                } else if self.guard != VerificationGuard::of(partition, request.producer_id) {
+                    Err(ErrorCode::CoordinatorLoadInProgress)
+                } else {
+                    Ok(())
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// One load of one shard.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ShardId {
+    index: i32,
+    /// The coordinator epoch.
+    pub(super) epoch: Epoch,
+    load: u64,
 }
 
 /// The shard's response, or the runtime's reason for having none.
@@ -57,6 +99,7 @@ struct Resources {
     /// Numbers loads, so that a late read or append result never reaches a later load.
     last_load: u64,
     replies: VecDeque<Reply>,
+    tasks: VecDeque<(ShardId, Task)>,
 }
 
 /// All shards of one coordinator.
@@ -78,6 +121,7 @@ impl<S: Shard> Runtime<S> {
                 throttle: Throttle::default(),
                 last_load: 0,
                 replies: VecDeque::new(),
+                tasks: VecDeque::new(),
             },
             shards: BTreeMap::new(),
             dirty: BTreeSet::new(),
@@ -115,6 +159,36 @@ impl<S: Shard> Runtime<S> {
 
     pub(super) fn poll_reply(&mut self) -> Option<Reply> {
         self.resources.replies.pop_front()
+    }
+
+    pub(super) const fn topic(&self) -> &'static str {
+        self.resources.config.topic
+    }
+
+    pub(super) fn poll_task(&mut self) -> Option<(ShardId, Task)> {
+        self.resources.tasks.pop_front()
+    }
+
+    pub(super) fn is_active(&self, id: ShardId) -> bool {
+        self.shards
+            .get(&id.index)
+            .is_some_and(|shard| shard.load() == id.load && shard.is_active())
+    }
+
+    /// Passes a task's result to its shard, unless that was unloaded.
+    pub(super) fn update(
+        &mut self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        id: ShardId,
+        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects),
+    ) {
+        if let Some(shard) = self.shards.get_mut(&id.index)
+            && shard.load() == id.load
+        {
+            shard.update(replicas, env, change);
+            self.dirty.insert(id.index);
+        }
     }
 
     /// Returns the partitions that may hold state on this broker.
@@ -243,7 +317,9 @@ impl<S: Shard> Runtime<S> {
             Some(_) => {}
         }
         for (index, shard) in &mut self.shards {
-            shard.on_metadata(replicas, env, change);
+            shard.update(replicas, env, |shard, context, effects| {
+                shard.on_metadata(context, change, effects)
+            });
             self.dirty.insert(*index);
         }
     }

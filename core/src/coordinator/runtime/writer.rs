@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Replica, Reply};
 use crate::{
-    batch::{BatchBuilder, Compression, HEADER_SIZE, NewRecord},
-    coordinator::shard::{Effects, ReplyToken, ShardRecord},
+    batch::{Batch, BatchBuilder, Compression, HEADER_SIZE, NewRecord, ProducerState},
+    coordinator::shard::{Effects, ReplyToken, ShardRecord, Task},
     ids::Offset,
     planted::Planted,
     protocol::{ErrorCode, ResponseBody},
@@ -38,6 +38,8 @@ pub(super) struct Writer {
     started: BTreeMap<ReplyToken, Option<ResponseBody>>,
     /// Ordered by offset and by deadline.
     held: VecDeque<Held>,
+    /// Each waits for the high watermark to reach its offset, without a timeout.
+    tasks: VecDeque<(Offset, Task)>,
 }
 
 impl Writer {
@@ -48,6 +50,7 @@ impl Writer {
             uncommitted_bytes: 0,
             started: BTreeMap::new(),
             held: VecDeque::new(),
+            tasks: VecDeque::new(),
         }
     }
 
@@ -81,9 +84,20 @@ impl Writer {
             records,
             responses,
             events,
+            producer,
+            marker,
+            tasks,
         } = std::mem::take(effects);
         self.check_log_end(replica)?;
-        self.append_all(replica, &records)?;
+        self.append_all(replica, &records, producer)?;
+        if let Some(marker) = marker {
+            self.append_batch(
+                replica,
+                marker.to_batch(replica.env.io.now.wall.as_millis()),
+            )?;
+        }
+        self.tasks
+            .extend(tasks.into_iter().map(|task| (self.end, task)));
         let deadline = replica.now().plus_millis(replica.config.commit_timeout_ms);
         for (token, response) in responses {
             if let Some(entry) = self.started.get_mut(&token) {
@@ -118,9 +132,13 @@ impl Writer {
         &mut self,
         replica: &mut Replica<'_, '_>,
         records: &[ShardRecord],
+        producer: Option<ProducerState>,
     ) -> Result<(), String> {
         let limit = max_batch_bytes(replica.partition());
-        let mut batch = BatchBuilder::new(Compression::None);
+        let empty = BatchBuilder::new(Compression::None)
+            .producer(producer.unwrap_or(ProducerState::NONE))
+            .transactional(producer.is_some());
+        let mut batch = empty.clone();
         for record in records {
             let record = NewRecord {
                 timestamp: replica.env.io.now.wall.as_millis().max(0),
@@ -130,7 +148,7 @@ impl Writer {
             };
             if !batch.has_room_for(&record, limit) {
                 self.append(replica, &batch)?;
-                batch = BatchBuilder::new(Compression::None);
+                batch = empty.clone();
             }
             batch.append(&record).map_err(|error| error.to_string())?;
             if batch.size() > limit {
@@ -152,6 +170,11 @@ impl Writer {
         builder: &BatchBuilder,
     ) -> Result<(), String> {
         let batch = builder.build_batch().map_err(|error| error.to_string())?;
+        self.append_batch(replica, batch)
+    }
+
+    fn append_batch(&mut self, replica: &mut Replica<'_, '_>, batch: Batch) -> Result<(), String> {
+        let (count, size) = (batch.header().count(), batch.size());
         let token = AckToken {
             request: replica.load,
             topic: 0,
@@ -170,10 +193,17 @@ impl Writer {
                 Acks::Leader,
             )
             .map_err(|error| format!("the log rejected an append: {error:?}"))?;
-        self.end += Offset::from(builder.count());
-        self.uncommitted.push_back((self.end, builder.size()));
-        self.uncommitted_bytes += builder.size();
+        self.end += Offset::from(count);
+        self.uncommitted.push_back((self.end, size));
+        self.uncommitted_bytes += size;
         self.check_log_end(replica)
+    }
+
+    pub(super) fn poll_task(&mut self, high_watermark: Offset) -> Option<Task> {
+        self.tasks
+            .front()
+            .filter(|(offset, _)| *offset <= high_watermark)?;
+        self.tasks.pop_front().map(|(_, task)| task)
     }
 
     /// Releases the responses that are committed, and fails those that have timed out.

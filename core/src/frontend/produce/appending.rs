@@ -3,8 +3,8 @@
 use super::{Answer, PendingProduces, Place, TOPIC_ID_SINCE, errors::Refusal, retries::BatchId};
 use crate::{
     batch::{BatchHeader, CompressionType, ProduceRules, REJECTED_RECORDS_MAX},
-    controller::decide::is_internal_topic,
-    frontend::{Call, Services, TopicRef},
+    controller::{Capability, decide::is_internal_topic},
+    frontend::{Call, Services, TopicRef, verification::Verified},
     log::{SequenceError, Sequenced},
     protocol::{
         ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest,
@@ -26,6 +26,8 @@ pub(super) struct Appending {
     pub(super) call: Call,
     pub(super) request: ProduceRequest,
     pub(super) has_failed: bool,
+    /// `None` without a transactional id.
+    verified: Option<Verified>,
     batches: usize,
     decompressed: usize,
     /// A partition may be named any number of times, and a response must not outgrow its request by far.
@@ -33,12 +35,18 @@ pub(super) struct Appending {
 }
 
 impl Appending {
-    pub(super) const fn new(id: u64, call: Call, request: ProduceRequest) -> Self {
+    pub(super) const fn new(
+        id: u64,
+        call: Call,
+        request: ProduceRequest,
+        verified: Option<Verified>,
+    ) -> Self {
         Self {
             id,
             call,
             request,
             has_failed: false,
+            verified,
             batches: 0,
             decompressed: 0,
             record_errors_left: REJECTED_RECORDS_MAX,
@@ -73,6 +81,7 @@ impl Appending {
                     topic,
                     partition,
                     batch,
+                    verified: self.verified.as_ref(),
                 };
                 if produces.budget.is_spent() && target.needs_codec(services) {
                     return false;
@@ -128,6 +137,7 @@ struct Target<'a> {
     topic: TopicRef<'a>,
     partition: &'a ProducePartition,
     batch: Option<BatchId>,
+    verified: Option<&'a Verified>,
 }
 
 impl Target<'_> {
@@ -162,6 +172,9 @@ fn append(
         .slot(&target.topic, target.partition.index)
         .map_err(Refusal::code)?;
     let acks = Acks::from_wire(acks).ok_or(Refusal::code(ErrorCode::InvalidRequiredAcks))?;
+    let verified = target
+        .verified
+        .filter(|_| services.cluster.image().supports(Capability::Transactions));
     let now_ms = services.now.wall.as_millis();
     let (partitions, mut context) = services.partitions();
     let Some(partition) = partitions.get(slot) else {
@@ -183,14 +196,20 @@ fn append(
         .validator
         .validate(records, &rules, now_ms, decompressed)
         .map_err(|error| Refusal::of_batch(error, log_start))?;
-    if batch.header().attributes().is_transactional() {
-        // Without transactions such a batch would hold readers of committed records back for ever.
-        return Err(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed));
+    let header = batch.header();
+    let mut sequenced = partition.log().producers().check(header, context.planted);
+    if header.attributes().is_transactional() {
+        let verified =
+            verified.ok_or(Refusal::code(ErrorCode::TransactionalIdAuthorizationFailed))?;
+        verified
+            .admit(slot, partition, header)
+            .map_err(Refusal::of_verification)?;
+        // Each v2 transaction has its own epoch, so it starts at sequence 0.
+        let (sequence, expected) = (header.base_sequence(), 0);
+        if verified.is_v2() && sequenced == Ok(Sequenced::UnknownProducer) && sequence != expected {
+            sequenced = Err(SequenceError::OutOfOrder { sequence, expected });
+        }
     }
-    let sequenced = partition
-        .log()
-        .producers()
-        .check(batch.header(), context.planted);
     match (sequenced, earlier_error) {
         (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
             return Err(Refusal::code(code));

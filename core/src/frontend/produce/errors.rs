@@ -9,8 +9,8 @@ use crate::{
 
 /// Why a partition's batch is not, or not certainly, in the log: what the answer says.
 #[derive(Debug)]
-pub(super) struct Refusal {
-    pub(super) code: ErrorCode,
+pub(in crate::frontend) struct Refusal {
+    pub(in crate::frontend) code: ErrorCode,
     message: Option<String>,
     pub(super) records: Vec<RejectedRecord>,
     log_start: i64,
@@ -40,6 +40,24 @@ impl Refusal {
             record_errors: self.records.into_iter().map(record).collect(),
             error_message: self.message.map(KafkaString::from),
             ..ProducePartitionResponse::default()
+        }
+    }
+
+    pub(super) fn of_verification(error: ErrorCode) -> Self {
+        let (code, message) = match error {
+            // Producers do not expect coordinator errors here, but all retry this code.
+            ErrorCode::CoordinatorLoadInProgress => (
+                ErrorCode::NotEnoughReplicas,
+                "The coordinator could not confirm that the partition is in the transaction.",
+            ),
+            ErrorCode::InvalidTxnState => {
+                (error, "The partition was not added to the transaction.")
+            }
+            _ => return Self::code(error),
+        };
+        Self {
+            message: Some(message.to_owned()),
+            ..Self::code(code)
         }
     }
 
@@ -78,7 +96,7 @@ impl Refusal {
     }
 
     /// Says why a partition takes nothing; a leader that only lacks company tells its log start (as in Kafka).
-    pub(super) fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
+    pub(in crate::frontend) fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
         match refusal {
             AppendRefusal::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),
             AppendRefusal::NotEnoughReplicas => Self {

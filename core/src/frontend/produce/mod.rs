@@ -7,7 +7,7 @@ mod retries;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::{Call, Frontend, Services, TopicRef};
+use super::{Call, Frontend, Services, TopicRef, verification::Verified};
 use crate::{
     batch::Validator,
     ids::ConnectionId,
@@ -21,7 +21,7 @@ use crate::{
 };
 use appending::Appending;
 use budget::WorkBudget;
-use errors::Refusal;
+pub(super) use errors::Refusal;
 use retries::{BatchId, ExpectedRetries};
 
 /// How long a request waits that gives no time: as in Kafka, it does not fail for that.
@@ -29,7 +29,7 @@ const NO_TIMEOUT_MS: u64 = 30_000;
 /// From this version an answer says where the leader is (KIP-951).
 const LEADER_SINCE: i16 = 10;
 /// From this version topics are named by id.
-const TOPIC_ID_SINCE: i16 = 13;
+pub(super) const TOPIC_ID_SINCE: i16 = 13;
 
 /// A Produce request with partitions that still wait for their copies.
 #[derive(Debug)]
@@ -88,9 +88,10 @@ pub(super) fn execute(
     services: &mut Services<'_>,
     call: Call,
     request: ProduceRequest,
+    verified: Option<Verified>,
 ) {
     frontend.produces.next += 1;
-    let appending = Appending::new(frontend.produces.next, call, request);
+    let appending = Appending::new(frontend.produces.next, call, request, verified);
     if services.planted.has(Planted::B105) && appending.id.is_multiple_of(64) {
         let pending = Pending {
             call,

@@ -85,6 +85,7 @@ impl ExpectedRetries {
                 | ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::UnknownTopicId
                 | ErrorCode::NotEnoughReplicas
+                | ErrorCode::ConcurrentTransactions
                 | ErrorCode::KafkaStorageError
         );
         if !is_retried || self.on_batch(batch, now).is_some() {

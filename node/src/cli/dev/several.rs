@@ -146,6 +146,11 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
         ("default.replication.factor", replicas.to_string()),
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ("offsets.topic.replication.factor", replicas.to_string()),
+        (
+            "transaction.state.log.replication.factor",
+            replicas.to_string(),
+        ),
+        ("transaction.state.log.min.isr", in_sync.to_string()),
         ("min.insync.replicas", in_sync.to_string()),
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value));

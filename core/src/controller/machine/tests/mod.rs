@@ -239,6 +239,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
         features: vec![
             feature(METADATA_VERSION),
             feature("group.version"),
+            feature("transaction.version"),
             feature(ELIGIBLE_LEADER_REPLICAS_VERSION),
         ],
         log_dirs: vec![wire_uuid(Uuid([u8::try_from(id).unwrap(); 16]))],

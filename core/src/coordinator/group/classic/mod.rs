@@ -172,6 +172,10 @@ impl ClassicGroup {
             return Ok(());
         }
         let id = self.current_member(identity, generation)?;
+        // A transactional commit comes from a producer, so it is no heartbeat either.
+        if step.effects.producer.is_some() {
+            return Ok(());
+        }
         if self.state == State::Syncing {
             return Err(ErrorCode::RebalanceInProgress);
         }

@@ -19,6 +19,7 @@ mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::regex::Matcher;
 pub(super) use self::{assignor::Assignor, heartbeat::validate_heartbeat};
 use self::{
     regex::Regexes,

@@ -36,10 +36,10 @@ const ASCII_CLASSES: [(&str, &str); 7] = [
 ];
 
 #[derive(Debug)]
-pub(super) struct Matcher(Automaton);
+pub(crate) struct Matcher(Automaton);
 
 impl Matcher {
-    pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
+    pub(crate) fn compile(regex: &str) -> Result<Self, Rejection> {
         let reject = |reason: &str| {
             let message = format!("Invalid SubscribedTopicRegex ({reason}): {regex}");
             Rejection::new(ErrorCode::InvalidRegularExpression, message)
@@ -71,6 +71,10 @@ impl Matcher {
         Automaton::build(&nfa)
             .map(Self)
             .ok_or_else(|| reject(&format!("compiling it takes more than {MAX_STEPS} steps")))
+    }
+
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        self.0.matches(name)
     }
 
     pub(super) fn bytes(&self) -> usize {

@@ -84,7 +84,12 @@ fn fence(
 ) -> Result<(), ErrorCode> {
     let identity = Identity::new(&request.member_id, &request.group_instance_id);
     let epoch = request.generation_id_or_member_epoch;
+    let is_transactional = step.effects.producer.is_some();
+    let is_anonymous =
+        epoch < 0 && request.member_id.is_empty() && request.group_instance_id.is_none();
     match membership {
+        // Producers before KIP-447 name no member.
+        _ if is_transactional && is_anonymous => Ok(()),
         _ if step.planted.has(Planted::B73c) => Ok(()),
         Membership::Absent if epoch < 0 => Ok(()),
         Membership::Absent if version >= 9 => Err(ErrorCode::GroupIdNotFound),
@@ -143,7 +148,14 @@ fn store(
         group.membership = Membership::Classic(Box::default());
     }
     for (name, index, offset, record) in writes {
-        group.offsets.insert(name, index, offset);
+        match step.effects.producer {
+            Some(producer) => {
+                group
+                    .offsets
+                    .insert_pending(producer.producer_id, name, index, offset)
+            }
+            None => group.offsets.insert(name, index, offset),
+        }
         step.append([record]);
     }
     Ok(())

@@ -35,6 +35,7 @@ pub(crate) fn fetch(
 ) -> OffsetFetchResponseData {
     let mut budget = ResponseBudget::new(shard.bytes);
     let none = Offsets::default();
+    let require_stable = request.require_stable;
     respond(request, version, |request| {
         let group = shard.groups.get(request.group_id.as_str());
         if let Some(Membership::Consumer(group)) = group.map(|group| &group.membership) {
@@ -44,15 +45,43 @@ pub(crate) fn fetch(
             )?;
         }
         let offsets = group.map_or(&none, |group| &group.offsets);
-        let Some(topics) = &request.topics else {
+        let mut topics = if let Some(topics) = &request.topics {
+            topics
+                .iter()
+                .map(|topic| one_topic(offsets, image, version, topic, &mut budget))
+                .collect::<Result<_, _>>()?
+        } else {
             budget.spend(offsets.bytes())?;
-            return Ok(all_topics(offsets, image));
+            all_topics(offsets, image)
         };
-        topics
-            .iter()
-            .map(|topic| one_topic(offsets, image, version, topic, &mut budget))
-            .collect()
+        if require_stable {
+            topics
+                .iter_mut()
+                .for_each(|topic| hide_unstable(offsets, image, topic));
+        }
+        Ok(topics)
     })
+}
+
+fn hide_unstable(offsets: &Offsets, image: &MetadataImage, topic: &mut ResponseTopic) {
+    let by_id = image.topic_by_id(topic.topic_id.into());
+    let name = by_id.map_or(topic.name.as_str(), |known| known.name().as_str());
+    for partition in &mut topic.partitions {
+        if offsets.is_pending(name, partition.partition_index) {
+            *partition = no_offset(partition.partition_index, ErrorCode::UnstableOffsetCommit);
+        }
+    }
+}
+
+fn no_offset(partition_index: i32, error: ErrorCode) -> ResponsePartition {
+    ResponsePartition {
+        partition_index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some(KafkaString::default()),
+        error_code: error.code(),
+        ..Default::default()
+    }
 }
 
 pub(crate) fn fetch_error(
@@ -168,14 +197,7 @@ fn without_offsets(topic: &RequestTopic, error: ErrorCode) -> ResponseTopic {
     let partitions = topic
         .partition_indexes
         .iter()
-        .map(|index| ResponsePartition {
-            partition_index: *index,
-            committed_offset: -1,
-            committed_leader_epoch: -1,
-            metadata: Some(KafkaString::default()),
-            error_code: error.code(),
-            ..Default::default()
-        });
+        .map(|index| no_offset(*index, error));
     ResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,

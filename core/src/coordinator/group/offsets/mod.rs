@@ -2,14 +2,19 @@
 
 mod commit;
 mod fetch;
+mod pending;
 mod removal;
+mod txn_commit;
 
 use std::collections::BTreeMap;
 
+pub(crate) use self::txn_commit::txn_commit_error;
 pub(super) use self::{
     commit::{commit, commit_error},
     fetch::{fetch, fetch_error},
+    pending::OpenTransactions,
     removal::{delete, expire},
+    txn_commit::txn_commit,
 };
 use super::{
     Id,
@@ -21,13 +26,16 @@ use crate::{controller::image::MetadataImage, ids::Uuid};
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
     topics: BTreeMap<Id, BTreeMap<i32, CommittedOffset>>,
+    /// The commits of open transactions by partition, in log order.
+    pending: BTreeMap<(Id, i32), Vec<pending::PendingOffset>>,
     len: usize,
     bytes: usize,
 }
 
 impl Offsets {
-    pub(super) const fn len(&self) -> usize {
-        self.len
+    /// Counts committed and pending offsets.
+    pub(super) fn len(&self) -> usize {
+        self.len + self.pending.len()
     }
 
     pub(super) const fn bytes(&self) -> usize {
@@ -35,7 +43,7 @@ impl Offsets {
     }
 
     pub(super) fn has_topic(&self, topic: &str) -> bool {
-        self.topics.contains_key(topic)
+        self.topics.contains_key(topic) || self.pending.keys().any(|(name, _)| &**name == topic)
     }
 
     fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
@@ -43,6 +51,7 @@ impl Offsets {
     }
 
     pub(super) fn insert(&mut self, topic: &str, partition: i32, offset: CommittedOffset) {
+        self.supersede_pending(topic, partition);
         let partitions = match self.topics.get_mut(topic) {
             Some(partitions) => partitions,
             None => self.topics.entry(topic.into()).or_default(),
@@ -55,6 +64,11 @@ impl Offsets {
     }
 
     pub(super) fn remove(&mut self, topic: &str, partition: i32) -> Option<CommittedOffset> {
+        let pending = self.remove_pending(topic, partition);
+        self.remove_committed(topic, partition).or(pending)
+    }
+
+    fn remove_committed(&mut self, topic: &str, partition: i32) -> Option<CommittedOffset> {
         let partitions = self.topics.get_mut(topic)?;
         let offset = partitions.remove(&partition)?;
         if partitions.is_empty() {
@@ -65,16 +79,17 @@ impl Offsets {
         Some(offset)
     }
 
-    /// Removes the offsets that `condition` selects, and writes their tombstones.
+    /// Removes the offsets that `condition` selects, and writes their tombstones. Partitions with a pending commit stay.
     pub(super) fn remove_if(
         &mut self,
         step: &mut Step<'_>,
         condition: impl Fn(&str, &CommittedOffset) -> bool,
     ) {
         self.topics.retain(|topic, partitions| {
-            for (partition, offset) in
-                partitions.extract_if(.., |_, offset| condition(topic, offset))
-            {
+            let is_selected = |index: &i32, offset: &mut CommittedOffset| {
+                condition(topic, offset) && !self.pending.contains_key(&(topic.clone(), *index))
+            };
+            for (partition, offset) in partitions.extract_if(.., is_selected) {
                 step.tombstone(Key::Offset(topic, partition));
                 self.len -= 1;
                 self.bytes -= offset.bytes();
@@ -86,7 +101,7 @@ impl Offsets {
     /// Removes the offsets of a deleted topic, but not those of a successor with the same name.
     pub(super) fn forget_topic(&mut self, step: &mut Step<'_>, deleted: &str) {
         let successor = step.image.topic(deleted).map(|topic| topic.id());
-        self.remove_if(step, |topic, offset| {
+        self.purge(step, |topic, offset| {
             topic == deleted && Some(offset.topic_id) != successor
         });
     }

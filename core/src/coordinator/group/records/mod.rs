@@ -3,12 +3,10 @@
 //! A key starts with its record type and a value with its version, both as `int16`.
 
 mod classic;
-mod codec;
 mod consumer;
 
 use bytes::Bytes;
 
-use self::codec::{Decoded, Reader, Writer};
 pub(super) use self::{
     classic::{ClassicMember, GroupMetadata, Protocols},
     consumer::{
@@ -16,6 +14,7 @@ pub(super) use self::{
         Partitions, ResolvedRegex, TargetEpoch, by_topic,
     },
 };
+use crate::coordinator::codec::{Decoded, Reader, Writer};
 use crate::ids::Uuid;
 
 /// A record key without its first field, the group id.

@@ -1,8 +1,12 @@
 //! Kafka's primitive encodings, in their fixed-width and flexible (KIP-482) forms.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
-use crate::coordinator::{group::Id, shard::CorruptRecord};
+use super::shard::CorruptRecord;
+
+type Id = Arc<str>;
 
 pub(super) type Decoded<T> = Result<T, CorruptRecord>;
 
@@ -90,6 +94,16 @@ impl Writer {
     pub(super) fn end(&mut self) {
         if self.flexible {
             self.varint(0);
+        }
+    }
+
+    /// Ends a flexible struct with encoded fields, in tag order.
+    pub(super) fn end_with_tags(&mut self, fields: &[(usize, &[u8])]) {
+        self.varint(fields.len());
+        for (tag, bytes) in fields {
+            self.varint(*tag);
+            self.varint(bytes.len());
+            self.raw(bytes);
         }
     }
 
@@ -227,17 +241,32 @@ impl<'record> Reader<'record> {
         read: impl Fn(&mut Self) -> Decoded<T>,
     ) -> Decoded<T> {
         let mut value = T::default();
+        self.end_with_tags(|tag, field| {
+            if tag == 0 {
+                value = read(field)?;
+            }
+            Ok(())
+        })?;
+        Ok(value)
+    }
+
+    /// Ends a struct and passes each tagged field to `read`.
+    pub(super) fn end_with_tags(
+        &mut self,
+        mut read: impl FnMut(usize, &mut Self) -> Decoded<()>,
+    ) -> Decoded<()> {
         let tags = if self.flexible { self.varint()? } else { 0 };
         for _ in 0..tags {
             let (tag, length) = (self.varint()?, self.varint()?);
             let bytes = self.take(length)?;
-            if tag == 0 {
-                value = read(&mut Self {
+            read(
+                tag,
+                &mut Self {
                     bytes,
                     flexible: true,
-                })?;
-            }
+                },
+            )?;
         }
-        Ok(value)
+        Ok(())
     }
 }

@@ -1,0 +1,383 @@
+//! The transactional ids of one `__transaction_state` partition: their records, timers and waiting requests.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+use super::{
+    ADD_PARTITIONS_BATCHED_SINCE, admin, records, requests,
+    state::{Blocked, State, Transaction},
+};
+use crate::{
+    config::Layers,
+    controller::{Capability, image::Change},
+    coordinator::shard::{
+        Caller, CorruptRecord, Effects, ReplyToken, Shard, ShardContext, ShardRecord, Task,
+    },
+    event::Event,
+    planted::{Planted, PlantedSet},
+    protocol::{
+        ErrorCode, RequestBody, ResponseBody,
+        messages::write_txn_markers_request::WritableTxnMarker,
+    },
+    time::Instant,
+};
+
+type Id = Arc<str>;
+
+/// A request waits this long for the previous transaction's markers. Kafka rejects it at once, which costs the client a backoff.
+const WAIT_MS: u64 = 1_000;
+/// The same for a broker's request, which holds up the others on its connection.
+const BROKER_WAIT_MS: u64 = 200;
+const WAITING_PER_ID_MAX: usize = 64;
+const TIMERS_PER_STEP: usize = 256;
+/// The estimated memory above which a broker accepts no new id or partition.
+const STATE_BYTES_MAX: usize = 512 << 20;
+/// Room for the tagged fields that a record gains when its transaction ends.
+const TAGS_BYTES: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    /// The transaction times out, or the idle id expires.
+    State,
+    Wait(ReplyToken),
+}
+
+#[derive(Debug)]
+struct Entry {
+    txn: Transaction,
+    timer: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    token: ReplyToken,
+    version: i16,
+    request: RequestBody,
+    deadline: Instant,
+}
+
+#[derive(Debug)]
+pub(crate) struct TransactionShard {
+    entries: BTreeMap<Id, Entry>,
+    bytes: usize,
+    waiting: BTreeMap<Id, VecDeque<Waiting>>,
+    timers: BTreeSet<(Instant, Id, Timer)>,
+    unused_ids: Vec<i64>,
+    expiration_ms: i64,
+    planted: PlantedSet,
+}
+
+impl TransactionShard {
+    pub(super) fn on_markers_written(
+        &mut self,
+        context: &ShardContext<'_>,
+        id: &Id,
+        effects: &mut Effects,
+    ) {
+        let mut txn = self.entries[id].txn.clone();
+        txn.complete();
+        self.store(context, id, txn, effects);
+        self.resume(context, id, effects);
+    }
+
+    pub(super) fn on_producer_id(
+        &mut self,
+        context: &ShardContext<'_>,
+        id: &Id,
+        producer_id: i64,
+        effects: &mut Effects,
+    ) {
+        self.unused_ids.push(producer_id);
+        self.resume(context, id, effects);
+    }
+
+    fn resume(&mut self, context: &ShardContext<'_>, id: &Id, effects: &mut Effects) {
+        for waiting in self.waiting.remove(id).unwrap_or_default() {
+            self.timers
+                .remove(&(waiting.deadline, id.clone(), Timer::Wait(waiting.token)));
+            self.execute(context, id, waiting, effects);
+        }
+    }
+
+    fn execute(
+        &mut self,
+        context: &ShardContext<'_>,
+        id: &Id,
+        call: Waiting,
+        effects: &mut Effects,
+    ) {
+        let unknown = Transaction::UNINITIALIZED;
+        let before = self.entries.get(id).map_or(&unknown, |entry| &entry.txn);
+        let mut txn = before.clone();
+        let mut result = requests::apply(
+            &mut txn,
+            context,
+            (&call.request, call.version),
+            &mut self.unused_ids,
+            self.planted,
+        );
+        let has_grown = *before == unknown || txn.partitions.len() > before.partitions.len();
+        if txn != *before {
+            if has_grown && let Err(message) = self.check_room(context, id, &txn) {
+                effects.events.push(Event::TransactionRejected {
+                    transactional_id: id.to_string(),
+                    message,
+                });
+                result = Err(ErrorCode::PolicyViolation.into());
+            } else {
+                self.store(context, id, txn, effects);
+            }
+        }
+        let may_wait = context.now.instant < call.deadline
+            && self.waiting.get(id).map_or(0, VecDeque::len) < WAITING_PER_ID_MAX;
+        let error = match result {
+            Ok(response) => return effects.responses.push((call.token, response)),
+            Err(Blocked::Error(error)) => error,
+            Err(blocked) if may_wait => {
+                if blocked == Blocked::ProducerId {
+                    effects.tasks.push(Task::AllocateProducerId(id.clone()));
+                }
+                self.timers
+                    .insert((call.deadline, id.clone(), Timer::Wait(call.token)));
+                return self.waiting.entry(id.clone()).or_default().push_back(call);
+            }
+            Err(Blocked::Markers) => ErrorCode::ConcurrentTransactions,
+            Err(Blocked::ProducerId) => ErrorCode::CoordinatorLoadInProgress,
+        };
+        effects.responses.push((
+            call.token,
+            requests::error_response(&call.request, call.version, error),
+        ));
+    }
+
+    fn check_room(
+        &self,
+        context: &ShardContext<'_>,
+        id: &str,
+        txn: &Transaction,
+    ) -> Result<(), String> {
+        let (bytes, limit) = (
+            id.len() + records::encode_value(txn).len() + TAGS_BYTES,
+            context.max_record_bytes,
+        );
+        if bytes > limit {
+            return Err(format!(
+                "cannot write {bytes} bytes: max.message.bytes of __transaction_state allows {limit}"
+            ));
+        }
+        // New ids stop first, which leaves room for the transactions of existing ones.
+        let limit = if self.entries.contains_key(id) {
+            STATE_BYTES_MAX
+        } else {
+            STATE_BYTES_MAX / 2
+        };
+        if self.bytes + context.other_shards_bytes > limit {
+            return Err(format!(
+                "this broker's transaction state has reached its limit of {} MiB; lower transactional.id.expiration.ms",
+                limit >> 20
+            ));
+        }
+        Ok(())
+    }
+
+    fn store(
+        &mut self,
+        context: &ShardContext<'_>,
+        id: &Id,
+        mut txn: Transaction,
+        effects: &mut Effects,
+    ) {
+        txn.updated_ms = context.now.wall.as_millis();
+        effects.records.push(ShardRecord {
+            key: records::encode_key(id),
+            value: Some(records::encode_value(&txn)),
+        });
+        self.activate(context, id, txn, effects);
+    }
+
+    /// Makes `txn` the current state, and starts its timer or its markers.
+    fn activate(
+        &mut self,
+        context: &ShardContext<'_>,
+        id: &Id,
+        txn: Transaction,
+        effects: &mut Effects,
+    ) {
+        let running = self
+            .remove(id)
+            .filter(|old| old.txn.state == State::Ongoing)
+            .and_then(|old| old.timer);
+        // A timestamp from a clock that is ahead must not extend the wait.
+        let after = |since_ms: i64, wait_ms: i64| {
+            let elapsed = context.now.wall.as_millis().saturating_sub(since_ms).max(0);
+            context
+                .now
+                .instant
+                .plus_millis(u64::try_from(wait_ms.saturating_sub(elapsed)).unwrap_or(0))
+        };
+        let timer = match txn.state {
+            State::Ongoing => running.or(Some(after(txn.started_ms, txn.timeout_ms.into()))),
+            State::Empty | State::CompleteCommit | State::CompleteAbort => {
+                Some(after(txn.updated_ms, self.expiration_ms))
+            }
+            State::PrepareCommit | State::PrepareAbort => {
+                let marker = WritableTxnMarker {
+                    producer_id: txn.producer_id,
+                    producer_epoch: txn.epoch,
+                    transaction_result: txn.state == State::PrepareCommit,
+                    transaction_version: if txn.is_v2 { 2 } else { 0 },
+                    ..Default::default()
+                };
+                effects.tasks.push(Task::WriteMarkers(
+                    id.clone(),
+                    marker,
+                    txn.partitions.clone(),
+                ));
+                None
+            }
+        };
+        self.timers
+            .extend(timer.map(|at| (at, id.clone(), Timer::State)));
+        self.bytes += estimated_bytes(id, &txn);
+        self.entries.insert(id.clone(), Entry { txn, timer });
+    }
+
+    fn remove(&mut self, id: &Id) -> Option<Entry> {
+        let entry = self.entries.remove(id)?;
+        self.bytes -= estimated_bytes(id, &entry.txn);
+        if let Some(at) = entry.timer {
+            self.timers.remove(&(at, id.clone(), Timer::State));
+        }
+        Some(entry)
+    }
+
+    fn on_state_timer(&mut self, context: &ShardContext<'_>, id: &Id, effects: &mut Effects) {
+        let mut txn = self.remove(id).expect("a timer has its entry").txn;
+        let transactional_id = id.to_string();
+        if txn.state != State::Ongoing {
+            effects.records.push(ShardRecord {
+                key: records::encode_key(id),
+                value: None,
+            });
+            return effects
+                .events
+                .push(Event::TransactionalIdExpired { transactional_id });
+        }
+        if self.planted.has(Planted::B61) {
+            txn.prepare(false, false);
+        } else {
+            txn.fence(context.image.supports(Capability::TransactionsV2), true);
+        }
+        effects.events.push(Event::TransactionTimedOut {
+            transactional_id,
+            timeout_ms: txn.timeout_ms,
+        });
+        self.store(context, id, txn, effects);
+    }
+}
+
+fn estimated_bytes(id: &str, txn: &Transaction) -> usize {
+    320 + id.len() + 48 * txn.partitions.len()
+}
+
+impl Shard for TransactionShard {
+    fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
+        Self {
+            entries: BTreeMap::new(),
+            bytes: 0,
+            waiting: BTreeMap::new(),
+            timers: BTreeSet::new(),
+            unused_ids: Vec::new(),
+            expiration_ms: layers
+                .broker_number("transactional.id.expiration.ms")
+                .expect("the setting has a default"),
+            planted,
+        }
+    }
+
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
+        if let Some(id) = records::decode_key(key)? {
+            match value.map(records::decode_value).transpose()? {
+                Some(txn) => self.entries.insert(id.into(), Entry { txn, timer: None }),
+                None => self.entries.remove(id),
+            };
+        }
+        Ok(())
+    }
+
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        for (id, entry) in std::mem::take(&mut self.entries) {
+            self.activate(context, &id, entry.txn, effects);
+        }
+    }
+
+    fn handle(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) {
+        let response = match request {
+            RequestBody::DescribeTransactions(request) => admin::describe(request, |id| {
+                self.entries
+                    .get(id)
+                    .map(|entry| &entry.txn)
+                    .ok_or(ErrorCode::TransactionalIdNotFound)
+            }),
+            RequestBody::ListTransactions(request) => {
+                let all = self.entries.iter().map(|(id, entry)| (&**id, &entry.txn));
+                admin::list(request, context.now.wall.as_millis(), all)
+            }
+            _ => {
+                let is_broker = matches!(request, RequestBody::AddPartitionsToTxn(_))
+                    && caller.version >= ADD_PARTITIONS_BATCHED_SINCE;
+                let wait_ms = if is_broker { BROKER_WAIT_MS } else { WAIT_MS };
+                let call = Waiting {
+                    token: caller.token,
+                    version: caller.version,
+                    request: request.clone(),
+                    deadline: context.now.instant.plus_millis(wait_ms),
+                };
+                return self.execute(
+                    context,
+                    &requests::transactional_id(request).into(),
+                    call,
+                    effects,
+                );
+            }
+        };
+        effects.responses.push((caller.token, response));
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, ..)| *at)
+    }
+
+    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        for _ in 0..TIMERS_PER_STEP {
+            match self
+                .timers
+                .first()
+                .filter(|(at, ..)| *at <= context.now.instant)
+                .cloned()
+            {
+                Some((_, id, Timer::State)) => self.on_state_timer(context, &id, effects),
+                Some((_, id, Timer::Wait(_))) => self.resume(context, &id, effects),
+                None => break,
+            }
+        }
+    }
+
+    fn on_metadata(&mut self, _: &ShardContext<'_>, _: Option<&Change>, _: &mut Effects) {}
+
+    fn error_response(request: &RequestBody, version: i16, error: ErrorCode) -> ResponseBody {
+        requests::error_response(request, version, error)
+    }
+}

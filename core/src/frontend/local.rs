@@ -1,0 +1,84 @@
+//! Requests from this broker to itself. They run like a client's, without a connection or encoding.
+//!
+//! Each gets a connection id of its own from the dialled range, which no accepted connection uses.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::Ipv4Addr,
+    sync::Arc,
+};
+
+use super::{Call, Frontend, RequestContext, RequestToken, Services, markers};
+use crate::{
+    coordinator::BrokerCall,
+    ids::ConnectionId,
+    protocol::{ClientId, ResponseBody},
+    replication::AckToken,
+};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LocalCaller {
+    /// A [`BrokerCall`], by its id.
+    Transactions(u64),
+    /// A marker that the group coordinator appends.
+    Marker(AckToken),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LocalCalls {
+    callers: BTreeMap<ConnectionId, LocalCaller>,
+    last: u64,
+    responses: VecDeque<(u64, ResponseBody)>,
+}
+
+impl LocalCalls {
+    pub(super) fn start(&mut self, caller: LocalCaller, version: i16) -> Call {
+        self.last += 1;
+        let connection = ConnectionId::dialled(self.last);
+        self.callers.insert(connection, caller);
+        Call {
+            token: RequestToken { connection, seq: 0 },
+            version,
+            correlation_id: 0,
+            client: Ipv4Addr::LOCALHOST.into(),
+            envelope: None,
+        }
+    }
+}
+
+impl Frontend {
+    pub(crate) fn call_locally(&mut self, services: &mut Services<'_>, request: BrokerCall) {
+        let call = self
+            .local
+            .start(LocalCaller::Transactions(request.id), request.version);
+        let context = RequestContext {
+            principal: Arc::clone(&self.anonymous),
+            client_id: ClientId::default(),
+            listener: 0,
+        };
+        self.open_then_execute(services, call, context, request.request);
+    }
+
+    pub(crate) fn poll_local_response(&mut self) -> Option<(u64, ResponseBody)> {
+        self.local.responses.pop_front()
+    }
+
+    pub(super) fn respond_locally(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        response: ResponseBody,
+    ) {
+        match self
+            .local
+            .callers
+            .remove(&call.token.connection)
+            .expect("one response per call")
+        {
+            LocalCaller::Transactions(id) => self.local.responses.push_back((id, response)),
+            LocalCaller::Marker(token) => {
+                markers::on_group_response(self, services, token, &response)
+            }
+        }
+    }
+}
