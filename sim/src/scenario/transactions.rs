@@ -4,20 +4,14 @@ use super::{Rule, Scenario};
 use crate::{
     cluster::Cluster,
     group::{OFFSETS_TOPIC, offsets_partition},
-    plan::{Aim, Fault},
+    plan::Aim,
     random::Streams,
     transaction::{LoopPlan, Processor, STATE_TOPIC, TOPICS, TransactionId},
     workload::{ShippedProcessor, Target, final_read, processor},
 };
 
 /// Broker properties of a scenario with transactions, unless it sets them itself.
-pub(super) const PROPERTIES: &[(&str, u32)] = &[
-    ("transaction.state.log.num.partitions", 1),
-    (
-        "transaction.abort.timed.out.transaction.cleanup.interval.ms",
-        500,
-    ),
-];
+pub(super) const PROPERTIES: &[(&str, u32)] = &[("transaction.state.log.num.partitions", 1)];
 
 impl Scenario {
     /// Adds a read-process-write loop whose instances compete for its input. See [`crate::transaction`].
@@ -124,24 +118,6 @@ impl Scenario {
         if self.applications.loops.is_empty() {
             return;
         }
-        let is_skewed = self.brokers > 1 && self.surroundings.skew_ms.iter().any(|skew| *skew != 0);
-        let must_fence = is_skewed
-            || self
-                .plan
-                .faults
-                .iter()
-                .any(|fault| moves_clock(&fault.what));
-        cluster.add_application(final_read(
-            self.loops(),
-            must_fence,
-            streams.stream("final-read"),
-        ));
-    }
-}
-
-fn moves_clock(fault: &Fault) -> bool {
-    match fault {
-        Fault::Aimed { fault, .. } | Fault::AtStep(_, _, fault) => moves_clock(fault),
-        _ => matches!(fault, Fault::Clock { .. }),
+        cluster.add_application(final_read(self.loops(), streams.stream("final-read")));
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use seedlog_core::protocol::{ErrorCode, messages as m};
 
-use super::{brokers::Brokers, requests::Identity};
+use super::brokers::Brokers;
 use crate::{
     application::Application,
     random::Stream,
@@ -18,17 +18,12 @@ use crate::{
     },
 };
 
-/// The loops have stopped without ending their transactions. Those time out, unless a coordinator's clock is behind their start; with
-/// `must_fence`, new producers abort them instead.
-pub(crate) fn final_read(
-    plans: Vec<LoopPlan>,
-    must_fence: bool,
-    stream: Stream,
-) -> Box<dyn Application> {
+/// The loops have stopped without ending their transactions, so those must time out.
+pub(crate) fn final_read(plans: Vec<LoopPlan>, stream: Stream) -> Box<dyn Application> {
     let mut brokers = Brokers::new(plans[0].nodes, stream);
     Box::new(Script::new(brokers.io.clone(), async move {
         loop {
-            match attempt(&mut brokers, &plans, must_fence).await {
+            match attempt(&mut brokers, &plans).await {
                 Ok(state) => {
                     brokers.count("txn-final-read");
                     return brokers.observe(TransactionObservation::Final(state));
@@ -45,13 +40,10 @@ pub(crate) fn final_read(
     }))
 }
 
-async fn attempt(brokers: &mut Brokers, plans: &[LoopPlan], must_fence: bool) -> Step<FinalState> {
+async fn attempt(brokers: &mut Brokers, plans: &[LoopPlan]) -> Step<FinalState> {
     let mut state = FinalState::default();
     for plan in plans {
         for id in &plan.ids {
-            if must_fence {
-                Identity::new(plan, id).init(brokers).await?;
-            }
             require_complete(brokers, &plan.state, id).await?;
         }
         state.offsets.push(brokers.stable_offset(plan).await?);

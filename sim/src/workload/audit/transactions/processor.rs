@@ -43,11 +43,7 @@ pub(crate) fn processor(
 
 async fn run(plan: &LoopPlan, brokers: &mut Brokers, id: &mut TransactionId) -> Step {
     let identity = Identity::new(plan, &plan.ids[0]).init(brokers).await?;
-    let offset = brokers.stable_offset(plan).await?;
-    brokers.observe(TransactionObservation::Resumed {
-        index: plan.index,
-        offset,
-    });
+    let offset = resume(plan, brokers).await?;
     let mut session = Session {
         plan,
         brokers,
@@ -65,6 +61,15 @@ async fn run(plan: &LoopPlan, brokers: &mut Brokers, id: &mut TransactionId) -> 
         let pause = session.brokers.stream.magnitude(4..=2_000);
         session.brokers.io.sleep(pause).await;
     }
+}
+
+async fn resume(plan: &LoopPlan, brokers: &mut Brokers) -> Step<i64> {
+    let offset = brokers.stable_offset(plan).await?;
+    brokers.observe(TransactionObservation::Resumed {
+        index: plan.index,
+        offset,
+    });
+    Ok(offset)
 }
 
 /// The state of an instance between two restarts.
@@ -136,6 +141,8 @@ impl Session<'_> {
         } else if self.brokers.has_lost_request {
             // Under v1, only a new epoch keeps a delayed request out of the next transaction.
             self.identity = identity.init(self.brokers).await?;
+            // If the id had expired, that succeeded even though another instance ran in between.
+            self.offset = resume(plan, self.brokers).await?;
             self.sequences.clear();
         }
         Ok(())
