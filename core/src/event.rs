@@ -356,6 +356,24 @@ pub enum Event {
         /// What happened and what to do next.
         message: String,
     },
+    /// A compaction pass is complete.
+    LogCompacted {
+        /// The partition.
+        partition: TopicPartition,
+        /// Each key has at most one record below this offset.
+        end: Offset,
+        /// The size of the replaced segments.
+        bytes_before: u64,
+        /// The size of the new segments.
+        bytes_after: u64,
+    },
+    /// A compaction pass stopped early. The log is intact, and the pass is retried.
+    CompactionFailed {
+        /// The partition.
+        partition: TopicPartition,
+        /// The cause.
+        reason: String,
+    },
 }
 
 /// Why a partition went offline.

@@ -130,6 +130,15 @@ pub fn log(event: &Event) {
                 "renamed the stray directory of a deleted topic; remove it if its data is not needed"
             );
         }
+        Event::LogCompacted {
+            partition,
+            end,
+            bytes_before,
+            bytes_after,
+        } => tracing::info!(%partition, end, bytes_before, bytes_after, "compacted log"),
+        Event::CompactionFailed { partition, reason } => {
+            tracing::warn!(%partition, reason, "compaction failed and will be retried")
+        }
         Event::SegmentRolled { partition, base } => {
             tracing::debug!(%partition, base, "rolled a segment");
         }

@@ -216,6 +216,14 @@ impl Attributes {
             Self(self.0 & !Self::CONTROL)
         }
     }
+
+    pub(super) const fn with_delete_horizon(self, yes: bool) -> Self {
+        if yes {
+            Self(self.0 | Self::DELETE_HORIZON)
+        } else {
+            Self(self.0 & !Self::DELETE_HORIZON)
+        }
+    }
 }
 
 /// What keeps a run of bytes from being a batch header at all.

@@ -51,6 +51,7 @@ mod lookup;
 mod marker;
 mod recompress;
 mod record;
+mod retain;
 mod scan;
 mod stored;
 mod validate;

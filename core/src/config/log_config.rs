@@ -258,7 +258,7 @@ impl LogConfig {
 }
 
 /// Reads a fraction between 0 and 1 as millionths, digit by digit; what is finer than a millionth is cut.
-fn millionths(text: &str) -> u32 {
+pub(crate) fn millionths(text: &str) -> u32 {
     const ONE: u32 = 1_000_000;
     if text.contains('E') {
         // Java's notation below a thousandth: d.dddE-n.

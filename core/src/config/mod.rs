@@ -23,6 +23,7 @@ mod static_config;
 mod synonyms;
 mod topic_keys;
 
+pub(crate) use self::log_config::millionths;
 pub use self::{
     broker_keys::{broker_key, broker_keys},
     broker_settings::BrokerSettings,

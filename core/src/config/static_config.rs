@@ -53,7 +53,7 @@ pub enum Finding {
         /// The value of `default.replication.factor`.
         replication_factor: i64,
     },
-    /// Topics are to be compacted by default, which this release does not do.
+    /// Topics are to be compacted by default, but the cleaner is disabled.
     NothingCompacts,
     /// One lost heartbeat is enough to be fenced.
     HeartbeatTooSlow {
@@ -113,7 +113,7 @@ impl fmt::Display for Finding {
                  with these defaults have an effective min ISR of {replication_factor}"
             ),
             Self::NothingCompacts => f.write_str(
-                "log.cleanup.policy includes compact, but compaction is not implemented: only the delete policy removes \
+                "log.cleanup.policy includes compact, but log.cleaner.enable is false: only the delete policy removes \
                  records",
             ),
             Self::HeartbeatTooSlow {
@@ -236,7 +236,11 @@ fn findings(values: &OverrideMap) -> Vec<Finding> {
         });
     }
     let policy = values.get("log.cleanup.policy");
-    if policy.is_some_and(|policy| policy.contains("compact")) {
+    if policy.is_some_and(|policy| policy.contains("compact"))
+        && values
+            .get("log.cleaner.enable")
+            .is_some_and(|enable| enable.eq_ignore_ascii_case("false"))
+    {
         findings.push(Finding::NothingCompacts);
     }
     if let (Some(interval_ms), Some(timeout_ms)) = (

@@ -102,6 +102,8 @@ pub(crate) enum Capability {
     Transactions,
     /// An epoch bump with every marker (KIP-890).
     TransactionsV2,
+    /// Offset gaps, segment swaps and the cleaner checkpoint.
+    Compaction,
 }
 
 impl Capability {
@@ -111,6 +113,7 @@ impl Capability {
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
+            Self::Compaction => ("compacted logs", METADATA_VERSION, 2),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

@@ -80,7 +80,7 @@ impl Log {
     ) -> Result<Appended, AppendError> {
         self.ready_to_append()?;
         let facts = BatchFacts::read(&batch.head).ok_or(AppendError::Malformed)?;
-        let continues = facts.base == self.end || (self.config.compact && facts.base > self.end);
+        let continues = facts.base == self.end || (self.may_have_gaps() && facts.base > self.end);
         if !continues {
             return Err(AppendError::Unordered {
                 expected: self.end,
@@ -189,7 +189,8 @@ impl Log {
         );
         self.in_flight.push_back(InFlight {
             seq: id.seq,
-            base: facts.base,
+            // Undoing the write also undoes an offset gap before it.
+            base: self.end,
             next: facts.next(),
             segment: base,
             position,
@@ -213,6 +214,8 @@ impl Log {
 
     /// Returns the place of the segment that takes the batch, rolled first where Kafka would.
     fn segment_for(&mut self, cx: &mut LogContext<'_>, facts: &BatchFacts) -> Option<usize> {
+        // An offset gap goes inside the new segment: between two segments, recovery takes it for a torn write.
+        let base = relative(self.end, facts.last).map_or(facts.base, |_| self.end);
         let last = self.segments.len().checked_sub(1);
         match last {
             Some(at) if !self.should_roll(cx, at, facts) => {
@@ -227,9 +230,9 @@ impl Log {
             }
             Some(at) => {
                 self.seal(cx, at);
-                Some(self.create_segment(cx, facts.base))
+                Some(self.create_segment(cx, base))
             }
-            None => Some(self.create_segment(cx, facts.base)),
+            None => Some(self.create_segment(cx, base)),
         }
     }
 

@@ -25,7 +25,7 @@ pub struct LogConfig {
     pub max_message_bytes: u32,
     /// Whether `cleanup.policy` names `delete`: only then retention applies.
     pub delete: bool,
-    /// Whether `cleanup.policy` names `compact`: only then offsets may have gaps.
+    /// Whether `cleanup.policy` names `compact`: offsets may have gaps.
     pub compact: bool,
     /// Whether appends stop before the disk is full, so that there is room for what frees space.
     pub leaves_reserve: bool,

@@ -224,7 +224,7 @@ impl Log {
 
     /// Lets go of the in-memory indexes of sealed segments whose files are durable, the oldest first: those in memory
     /// stay together.
-    fn release_indexes(&mut self) {
+    pub(super) fn release_indexes(&mut self) {
         let active = self.segments.len().saturating_sub(1);
         let mut may_release = true;
         for at in self.indexes_in_memory().into_iter().rev() {
@@ -389,6 +389,7 @@ impl Log {
             return;
         }
         self.closing = true;
+        self.cleaner.cancel();
         if let Some(at) = self.segments.len().checked_sub(1) {
             self.seal(cx, at);
         }
@@ -403,6 +404,7 @@ impl Log {
             && self.epoch_file.is_idle()
             && self.producers.is_idle()
             && self.write_times.is_idle()
+            && self.cleaner.is_idle()
             && self
                 .segments
                 .iter()
@@ -419,6 +421,11 @@ impl Log {
         if self.closing {
             self.maybe_closed(cx);
         }
+    }
+
+    /// Returns whether a sealed segment waits for a flush, which keeps the cleaner from it.
+    pub(crate) fn has_unflushed_sealed_segment(&self) -> bool {
+        self.indexes_in_memory().len() > 1 && self.needs_flush()
     }
 
     fn indexes_need_flush(&self) -> bool {

@@ -1,6 +1,11 @@
 //! Reads in progress: fetches, look-ups, and indexes being built again.
 
-use crate::storage::{FileOp, OpResult, StorageFault};
+use std::ops::Range;
+
+use crate::{
+    ids::Offset,
+    storage::{FileOp, OpResult, StorageFault},
+};
 
 use super::{
     event::{LogContext, LogEvent, ReadError},
@@ -17,7 +22,7 @@ pub(super) enum Job {
     Lookup(LookupJob),
     Rebuild(RebuildJob),
     /// The last time index entry of the segment with this base is read for retention.
-    Retention(crate::ids::Offset),
+    Retention(Offset),
 }
 
 impl Log {
@@ -46,6 +51,32 @@ impl Log {
             Some(Job::Rebuild(job)) => self.on_rebuild(cx, id, job, result),
             Some(Job::Retention(base)) => self.on_retention(cx, base, result),
             None => {}
+        }
+    }
+
+    /// Restarts the jobs on the segments that compaction has replaced. Their reads in flight are ignored.
+    pub(super) fn restart_jobs(&mut self, cx: &mut LogContext<'_>, replaced: &Range<Offset>) {
+        let (stale, current) = std::mem::take(&mut self.jobs)
+            .into_iter()
+            .partition(|(_, job)| {
+                replaced.contains(match job {
+                    Job::Fetch(job) => &job.segment,
+                    Job::Lookup(job) => &job.segment,
+                    Job::Rebuild(job) => &job.segment,
+                    Job::Retention(base) => base,
+                })
+            });
+        self.jobs = current;
+        for job in stale.into_values() {
+            let id = self.new_job();
+            match job {
+                Job::Fetch(job) => self.begin_fetch(cx, id, job.request),
+                Job::Lookup(mut job) => {
+                    job.segment = replaced.start;
+                    self.drive_lookup(cx, id, job);
+                }
+                Job::Rebuild(_) | Job::Retention(_) => self.retention = None,
+            }
         }
     }
 

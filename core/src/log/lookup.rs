@@ -35,7 +35,7 @@ pub(super) struct LookupJob {
     pub(super) id: ReadId,
     target: Target,
     /// Base of the segment being looked at; segments before it are ruled out.
-    segment: Offset,
+    pub(super) segment: Offset,
     stage: Stage,
 }
 
@@ -494,7 +494,7 @@ fn search_batch(batch: &[u8], facts: &BatchFacts, target: Target, start: Offset)
     };
     let (timestamp, offset) = match found {
         Ok(Some(TimestampOffset { timestamp, offset })) => (timestamp, offset),
-        Ok(None) if facts.base < start => return Search::None,
+        Ok(None) if facts.base < start || records.unpacked_size() == 0 => return Search::None,
         Ok(None) => (facts.max_timestamp, facts.base),
         Err(_) => return Search::Unreadable,
     };

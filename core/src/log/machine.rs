@@ -15,6 +15,7 @@ use crate::{
 
 use super::{
     append::InFlight,
+    cleaner::Cleaner,
     config::{LogConfig, OpenHint},
     delete::Deletion,
     epoch_cache::EpochCache,
@@ -115,6 +116,7 @@ pub struct Log {
     pub(super) epoch_file: EpochFile,
     pub(super) producers: Producers,
     pub(super) write_times: WriteTimes,
+    pub(super) cleaner: Cleaner,
     pub(super) pending: BTreeMap<u64, Pending>,
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) next_job: u64,
@@ -164,6 +166,7 @@ impl Log {
             epoch_file: EpochFile::default(),
             producers: Producers::default(),
             write_times: WriteTimes::default(),
+            cleaner: Cleaner::default(),
             pending: BTreeMap::new(),
             jobs: BTreeMap::new(),
             next_job: 0,
@@ -187,6 +190,9 @@ impl Log {
         }
         if self.producers.awaits(completion.id) || self.write_times.awaits(completion.id) {
             return self.on_side_file(cx, completion);
+        }
+        if self.cleaner.awaits(completion.id) {
+            return self.on_cleaner_completion(cx, completion);
         }
         // An unknown operation was given up: undone by a truncation, or of a log that is offline.
         let Some(pending) = self.pending.remove(&seq) else {
@@ -225,12 +231,17 @@ impl Log {
     /// Returns when [`Log::on_timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        self.deletions.values().filter_map(Deletion::due).min()
+        self.deletions
+            .values()
+            .filter_map(Deletion::due)
+            .chain(self.cleaner.deadline())
+            .min()
     }
 
     /// Does what has come due.
     pub fn on_timeout(&mut self, cx: &mut LogContext<'_>) {
         self.run_due_deletions(cx);
+        self.poll_cleaner(cx);
     }
 
     /// Begins to keep the bytes of new batches until they are settled, or stops: followers read them before.

@@ -23,6 +23,7 @@
 mod append;
 pub mod checkpoint;
 mod checksummed;
+mod cleaner;
 mod config;
 mod delete;
 mod epoch_cache;
@@ -58,6 +59,7 @@ mod write_times;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub(crate) use cleaner::MapBudget;
 pub use config::{LogConfig, OpenHint};
 pub use delete::folder_name;
 pub use event::{

@@ -156,7 +156,7 @@ impl Log {
         }
     }
 
-    fn begin_fetch(&mut self, cx: &mut LogContext<'_>, id: u64, request: ReadRequest) {
+    pub(super) fn begin_fetch(&mut self, cx: &mut LogContext<'_>, id: u64, request: ReadRequest) {
         if request.offset < self.start || request.offset > self.end {
             let result = Err(self.out_of_range());
             cx.events.push(LogEvent::ReadDone {
@@ -220,7 +220,7 @@ impl Log {
     /// index entry before it, which look-ups by time count on.
     pub(super) fn seek(&self, at: usize, offset: Offset) -> Seek {
         let segment = &self.segments[at];
-        let may_skip = self.config.compact;
+        let may_skip = self.may_have_gaps();
         let cursor = |at, chain, from_index| {
             Seek::At(Cursor {
                 at,
@@ -253,11 +253,11 @@ impl Log {
     }
 
     /// Returns the place to read from where the batch that begins with `offset` is known to lie.
-    fn exact(&self, offset: Offset, at: u32) -> Cursor {
+    pub(super) fn exact(&self, offset: Offset, at: u32) -> Cursor {
         Cursor {
             at,
             asked: 0,
-            chain: Chain::at(offset, self.config.compact),
+            chain: Chain::at(offset, self.may_have_gaps()),
             from_index: false,
             is_exact: true,
         }
@@ -265,7 +265,7 @@ impl Log {
 
     /// Turns what an index search found into a place to read from.
     pub(super) fn seek_found(&self, base: Offset, floor: Option<OffsetEntry>) -> Cursor {
-        let may_skip = self.config.compact;
+        let may_skip = self.may_have_gaps();
         let (at, chain) = match floor {
             Some(entry) => (entry.position, Chain::ending(entry.offset(base), may_skip)),
             None => (0, Chain::at(base, may_skip)),
@@ -515,7 +515,7 @@ impl Log {
             .and_then(|at| self.segments.get(at + 1))
             .map(|segment| segment.base);
         match next {
-            Some(next) if self.config.compact => {
+            Some(next) if self.may_have_gaps() => {
                 let request = ReadRequest {
                     offset: next,
                     ..job.request
@@ -563,6 +563,10 @@ impl Log {
             match take(&facts, within, &rest[..size]) {
                 Walk::On => {}
                 Walk::Stop => return WalkEnd::Stopped,
+                Walk::StopAfter => {
+                    cursor.at += facts.size;
+                    return WalkEnd::Stopped;
+                }
             }
             within += size;
             cursor.at = cursor.at.saturating_add(facts.size);
@@ -593,6 +597,8 @@ impl Log {
 pub(super) enum Walk {
     On,
     Stop,
+    /// Stop with the cursor behind this batch.
+    StopAfter,
 }
 
 /// How a walk ended; the cursor stands at the batch in question.

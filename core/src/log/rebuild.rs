@@ -24,7 +24,7 @@ const CHUNK_BYTES: u32 = 1 << 20;
 /// A rebuild in progress.
 #[derive(Debug)]
 pub(super) struct RebuildJob {
-    segment: Offset,
+    pub(super) segment: Offset,
     generation: u32,
     cursor: Cursor,
     index: MemoryIndex,
@@ -37,7 +37,7 @@ impl Log {
         if self.jobs.values().any(is_running) {
             return;
         }
-        let may_skip = self.config.compact;
+        let may_skip = self.may_have_gaps();
         let Some(segment) = self.segment_at(base) else {
             return;
         };
@@ -120,7 +120,7 @@ impl Log {
             .cursor
             .chain
             .next()
-            .is_none_or(|next| next == end || (self.config.compact && next < end));
+            .is_none_or(|next| next == end || (self.may_have_gaps() && next < end));
         if !is_whole {
             self.damaged(cx, job.segment, job.cursor.at, OfflineReason::Missing);
             return;

@@ -95,7 +95,11 @@ impl Log {
         }
     }
 
-    fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
+    pub(super) fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
+        if self.has_cleaner_pass() {
+            // The end of the pass calls this again.
+            return;
+        }
         let mut count = 0;
         while count < self.segments.len() && self.segment_end(count) <= self.start {
             count += 1;
@@ -163,7 +167,7 @@ impl Log {
     }
 
     /// Returns the time of a segment's last write, or a later time if that is unknown.
-    fn last_write_ms(&self, at: usize) -> i64 {
+    pub(super) fn last_write_ms(&self, at: usize) -> i64 {
         let segment = &self.segments[at];
         segment
             .last_write

@@ -81,7 +81,7 @@ impl Log {
             dir: &self.dir,
             partition: &self.partition,
             segments: &self.segments,
-            is_compacted: self.config.compact,
+            is_compacted: self.may_have_gaps(),
             now_ms: cx.now.wall.as_millis(),
             planted: cx.planted,
             events: cx.events,
@@ -91,7 +91,9 @@ impl Log {
 
     /// Lets the producer state submit its file operations, and resumes deletions that waited for a snapshot.
     pub(super) fn poll_producers(&mut self, cx: &mut LogContext<'_>) {
-        if self.producers.is_used() && !self.is_offline() {
+        // A replay opens segments by name.
+        let must_wait = self.producers.is_loading() && self.is_swapping();
+        if self.producers.is_used() && !self.is_offline() && !must_wait {
             let written_end = self.written_end;
             let (producers, _, mut io) = self.side_files(cx);
             producers.poll(&mut io, written_end);
@@ -115,11 +117,17 @@ impl Log {
                 }
                 self.poll_close(cx);
             }
-            Err(Failure::Sync(path, fault)) => self.sync_failed(cx, path, fault),
-            Err(Failure::Fault(path, fault)) => {
+            Err(failure) => self.on_failure(cx, failure),
+        }
+    }
+
+    pub(super) fn on_failure(&mut self, cx: &mut LogContext<'_>, failure: Failure) {
+        match failure {
+            Failure::Sync(path, fault) => self.sync_failed(cx, path, fault),
+            Failure::Fault(path, fault) => {
                 self.go_offline(cx, path, None, OfflineReason::Fault(fault))
             }
-            Err(Failure::Corrupt(path, at)) => {
+            Failure::Corrupt(path, at) => {
                 self.go_offline(cx, path, Some(at), OfflineReason::Damaged)
             }
         }
@@ -127,7 +135,10 @@ impl Log {
 
     pub(super) fn abandon_side_files(&mut self, cx: &mut LogContext<'_>) {
         let files = self.producers.abandon().into_iter().flatten();
-        for file in files.chain(self.write_times.abandon()) {
+        for file in files
+            .chain(self.write_times.abandon())
+            .chain(self.cleaner.abandon())
+        {
             self.submit(cx.storage, FileOp::Close { file }, Pending::Ignored);
         }
     }

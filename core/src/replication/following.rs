@@ -122,7 +122,7 @@ impl Cut {
         if self.empties(log) {
             self.to.min(log.start())
         } else {
-            self.to
+            log.end_after_truncation(self.to)
         }
     }
 }

@@ -30,6 +30,7 @@ pub(super) struct Payload {
     pub(super) batches: Vec<AppendBatch>,
     /// Where the log has to begin anew: its start lies within the first batch.
     pub(super) restart_at: Option<Offset>,
+    pub(super) has_gaps: bool,
     pub(super) fault: Option<PayloadFault>,
 }
 
@@ -59,6 +60,7 @@ pub(super) fn check(records: &Bytes, expected: &Expected) -> Payload {
                 };
                 payload.restart_at = payload.restart_at.or(restart);
                 payload.batches.push(batch);
+                payload.has_gaps |= view.header().base_offset() > next;
                 next = after;
                 latest = Some(view.header().partition_leader_epoch());
             }

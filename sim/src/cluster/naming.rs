@@ -74,6 +74,8 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::DiskFull { .. } => "disk-full",
         Event::FolderPutAside { .. } => "folder-put-aside",
         Event::SegmentRolled { .. } => "segment-rolled",
+        Event::LogCompacted { .. } => "log-compacted",
+        Event::CompactionFailed { .. } => "compaction-failed",
         Event::LogStartMoved { .. } => "log-start-moved",
         Event::BecameLeader { .. } => "became-leader",
         Event::BecameFollower { .. } => "became-follower",

@@ -3,8 +3,9 @@
 //! | step | what happens | leads to |
 //! | --- | --- | --- |
 //! | `Folder` | the folder of a fresh partition is created | `List` |
-//! | `List` | the folder is listed and planned | `Clear` |
-//! | `Clear` | leftovers go; interrupted swaps are completed | `ClearSync` or `Load` |
+//! | `List` | the folder is listed and planned | `Swap` or `Clear` |
+//! | `Swap` | an interrupted segment swap is completed | `List` |
+//! | `Clear` | leftovers go | `ClearSync` or `Load` |
 //! | `ClearSync` | the folder is synced, so that `.deleted` files may go | `Load` |
 //! | `Load` | topic id and epoch table are read | `Name`, `Tail` or done; given up when the folder is another topic's |
 //! | `Name` | `partition.metadata` is written where there is none | `Tail` or done |
@@ -20,6 +21,7 @@
 mod identity;
 mod plan;
 mod scanning;
+mod swap;
 mod truncating;
 
 use crate::{
@@ -57,6 +59,7 @@ pub(super) struct Recovery {
     outstanding: u32,
     listing: Vec<DirEntry>,
     plan: Plan,
+    swap: Option<swap::InterruptedSwap>,
     metadata: Option<Bytes>,
     /// The `partition.metadata` that was read, still open.
     pub(in crate::log) metadata_file: Option<FileId>,
@@ -107,6 +110,7 @@ struct Cut {
 enum Step {
     Folder,
     List,
+    Swap,
     Clear,
     ClearSync,
     Load,
@@ -145,6 +149,7 @@ impl Recovery {
             outstanding: 0,
             listing: Vec::new(),
             plan: Plan::default(),
+            swap: None,
             metadata: None,
             metadata_file: None,
             is_foreign: false,
@@ -344,6 +349,7 @@ impl Log {
                 self.ask(cx, recovery, list, Slot::Listing);
             }
             Step::List => self.clear_leftovers(cx, recovery),
+            Step::Swap => self.advance_swap(cx, recovery)?,
             Step::Clear if !recovery.plan.remove_last.is_empty() => {
                 recovery.step = Step::ClearSync;
                 let sync = FileOp::Sync {
@@ -370,19 +376,17 @@ impl Log {
     }
 
     fn clear_leftovers(&mut self, cx: &mut LogContext<'_>, recovery: &mut Recovery) {
+        recovery.swap = swap::InterruptedSwap::find(&self.dir, &recovery.listing);
+        if recovery.swap.is_some() {
+            recovery.step = Step::Swap;
+            return;
+        }
         recovery.step = Step::Clear;
-        recovery.plan = plan::plan(&recovery.listing);
+        recovery.plan = plan::plan(&recovery.listing, self.hint.log_start, self.config.compact);
         let plan = recovery.plan.clone();
         for name in plan.remove_first {
             let path = self.dir.join(&name);
             self.ask(cx, recovery, FileOp::Remove { path }, Slot::May);
-        }
-        for (from, to) in plan.renames {
-            let rename = FileOp::Rename {
-                from: self.dir.join(&from),
-                to: self.dir.join(&to),
-            };
-            self.ask(cx, recovery, rename, Slot::Must(FileKind::Log));
         }
     }
 
@@ -433,6 +437,7 @@ impl Log {
         let (producers, write_times, mut io) = self.side_files(cx);
         producers.on_listing(&recovery.listing);
         write_times.on_listing(&mut io, &recovery.listing);
+        self.load_cleaner(cx, &recovery.listing);
         let table = recovery
             .epoch_text
             .as_ref()

@@ -1,6 +1,6 @@
 //! What a folder's listing means: which segments there are, and which files are leftovers of something interrupted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     ids::Offset,
@@ -8,6 +8,7 @@ use crate::{
 };
 
 use crate::log::{
+    cleaner::CHECKPOINT_FILE,
     epoch_file::EPOCH_FILE,
     partition_metadata,
     segment::{FileKind, file_name, parse_name},
@@ -27,8 +28,6 @@ pub(super) struct FoundSegment {
 pub(super) struct Plan {
     /// Segments in order of their base offset.
     pub(super) segments: Vec<FoundSegment>,
-    /// Interrupted swaps to complete: old name, new name.
-    pub(super) renames: Vec<(String, String)>,
     /// Files to remove before the folder is synced.
     pub(super) remove_first: Vec<String>,
     /// Files of completed deletions, to remove once the folder is synced.
@@ -46,15 +45,15 @@ struct Files {
     time_index: Option<u64>,
 }
 
-/// Reads a listing.
+/// Reads a listing that has no `.log.swap` file.
 ///
-/// Segments are only ever deleted from the front, so a `.deleted` file says that its segment and all before it are
-/// gone: a power loss may have undone some of the renames of one deletion and kept others.
-pub(super) fn plan(entries: &[DirEntry]) -> Plan {
+/// A power loss may undo some renames of a deletion and keep others. Without compaction, segments are only deleted from
+/// the front, so a `.deleted` file condemns all segments before it. A swap leaves such files anywhere, so a compacted log
+/// only loses segments below `log_start`, which is durable before any deletion.
+pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bool) -> Plan {
     let mut plan = Plan::default();
     let mut found: BTreeMap<Offset, Files> = BTreeMap::new();
-    let mut swaps: Vec<(Offset, FileKind, String, u64)> = Vec::new();
-    let mut deleted: Option<Offset> = None;
+    let mut deleted: BTreeSet<Offset> = BTreeSet::new();
     for entry in entries {
         let EntryKind::File { len } = entry.kind else {
             continue;
@@ -62,6 +61,7 @@ pub(super) fn plan(entries: &[DirEntry]) -> Plan {
         match entry.name.as_str() {
             partition_metadata::FILE_NAME => plan.metadata = Some(len),
             EPOCH_FILE => plan.epochs = Some(len),
+            CHECKPOINT_FILE => is_compacted = true,
             _ => {}
         }
         let Some((base, suffix)) = parse_name(&entry.name) else {
@@ -69,28 +69,26 @@ pub(super) fn plan(entries: &[DirEntry]) -> Plan {
         };
         if suffix.ends_with(".deleted") {
             if suffix.starts_with(FileKind::Log.suffix()) {
-                deleted = deleted.max(Some(base));
+                deleted.insert(base);
             }
             plan.remove_last.push(entry.name.clone());
-        } else if suffix.ends_with(".cleaned") {
+        } else if suffix.ends_with(".cleaned") || suffix.ends_with(".swap") {
             plan.remove_first.push(entry.name.clone());
         } else if let Some(kind) = kind_of(suffix) {
             *found.entry(base).or_default().get_mut(kind) = Some(len);
-        } else if let Some(kind) = suffix.strip_suffix(".swap").and_then(kind_of) {
-            swaps.push((base, kind, entry.name.clone(), len));
         }
     }
-    for (base, kind, name, len) in swaps {
-        let files = found.entry(base).or_default();
-        if files.get_mut(kind).is_some() {
-            plan.remove_first.push(name);
-        } else {
-            *files.get_mut(kind) = Some(len);
-            plan.renames.push((name, file_name(base, kind)));
-        }
-    }
+    let live = || {
+        found
+            .iter()
+            .filter(|(_, files)| files.log.is_some())
+            .map(|(base, _)| *base)
+    };
+    // Only a swap leaves a segment next to a deleted one of the same name.
+    is_compacted |= live().any(|base| deleted.contains(&base));
+    let holds_start = live().rfind(|base| *base <= log_start);
     for (base, files) in found {
-        let is_gone = deleted.is_some_and(|deleted| base <= deleted);
+        let is_gone = Some(&base) <= deleted.last() && (!is_compacted || Some(base) < holds_start);
         match files.log {
             Some(log) if !is_gone => plan.segments.push(FoundSegment {
                 base,
@@ -106,7 +104,7 @@ pub(super) fn plan(entries: &[DirEntry]) -> Plan {
     plan
 }
 
-fn kind_of(suffix: &str) -> Option<FileKind> {
+pub(super) fn kind_of(suffix: &str) -> Option<FileKind> {
     FileKind::ALL
         .into_iter()
         .find(|kind| kind.suffix() == suffix)
@@ -154,12 +152,16 @@ mod tests {
 
     #[test]
     fn deleted_segment_takes_all_before_it_along() {
-        let plan = plan(&listing(&[
-            "00000000000000000000.log",
-            "00000000000000000010.log.deleted",
-            "00000000000000000020.log",
-            "00000000000000000000.index",
-        ]));
+        let plan = plan(
+            &listing(&[
+                "00000000000000000000.log",
+                "00000000000000000010.log.deleted",
+                "00000000000000000020.log",
+                "00000000000000000000.index",
+            ]),
+            0,
+            false,
+        );
         assert_eq!(bases(&plan), [20]);
         assert_eq!(
             plan.remove_first,
@@ -170,12 +172,16 @@ mod tests {
 
     #[test]
     fn index_without_log_and_half_cleaned_files_go() {
-        let plan = plan(&listing(&[
-            "00000000000000000000.log",
-            "00000000000000000005.index",
-            "00000000000000000000.log.cleaned",
-            "notes.txt",
-        ]));
+        let plan = plan(
+            &listing(&[
+                "00000000000000000000.log",
+                "00000000000000000005.index",
+                "00000000000000000000.log.cleaned",
+                "notes.txt",
+            ]),
+            0,
+            false,
+        );
         assert_eq!(bases(&plan), [0]);
         assert_eq!(
             plan.remove_first,
@@ -187,14 +193,18 @@ mod tests {
     }
 
     #[test]
-    fn swap_is_completed_only_where_the_old_file_is_gone() {
-        let plan = plan(&listing(&[
-            "00000000000000000000.log.swap",
-            "00000000000000000010.log",
-            "00000000000000000010.log.swap",
-        ]));
-        assert_eq!(bases(&plan), [0, 10]);
-        assert_eq!(plan.renames.len(), 1);
-        assert_eq!(plan.remove_first, ["00000000000000000010.log.swap"]);
+    fn deleted_file_of_a_compacted_log_condemns_only_segments_below_the_log_start() {
+        let mut names = vec![
+            "00000000000000000000.log",
+            "00000000000000000010.log.deleted",
+            "00000000000000000020.log",
+        ];
+        assert_eq!(bases(&plan(&listing(&names), 15, true)), [0, 20]);
+        assert_eq!(bases(&plan(&listing(&names), 20, true)), [20]);
+        for evidence in [CHECKPOINT_FILE, "00000000000000000000.log.deleted"] {
+            names.push(evidence);
+            assert_eq!(bases(&plan(&listing(&names), 0, false)), [0, 20]);
+            names.pop();
+        }
     }
 }

@@ -158,7 +158,7 @@ impl Log {
     ) -> Result<bool, Refusal> {
         recovery.step = Step::Scan;
         recovery.recovered = true;
-        let may_skip = self.config.compact;
+        let may_skip = self.may_have_gaps();
         let base = self.segments[recovery.at].base;
         let (position, chain) = match keep {
             Some((position, last)) => (position, Chain::ending(last, may_skip)),
@@ -310,7 +310,6 @@ impl Log {
                 return ChunkEnd::Bad;
             }
             if recovery.stop_at.is_some_and(|stop| facts.next() > stop) {
-                recovery.end = facts.base;
                 return ChunkEnd::Stop;
             }
             if facts.next() > recovery.recovery_point {
@@ -378,8 +377,9 @@ impl Log {
         let Some(next) = self.segments.get(recovery.at + 1) else {
             return self.end_here(cx, recovery, cut, OfflineReason::Missing);
         };
-        let continues =
-            next.base == recovery.end || (self.config.compact && next.base > recovery.end);
+        // Kafka leaves gaps between cleaned segments. Above the synced mark, a gap is a lost write.
+        let continues = next.base == recovery.end
+            || (self.may_have_gaps() && (recovery.end..=recovery.synced).contains(&next.base));
         if !continues {
             return self.end_here(cx, recovery, cut, OfflineReason::Missing);
         }
@@ -432,7 +432,7 @@ impl Log {
             lost += u64::from(segment.size);
             self.drop_segment(cx, recovery, segment);
         }
-        if self.start > recovery.end && recovery.stop_at.is_none() {
+        if self.start > recovery.end && (recovery.stop_at.is_none() || self.may_have_gaps()) {
             // Deleted up to an offset that was never synced: the log goes on from there, empty.
             for segment in std::mem::take(&mut self.segments) {
                 self.drop_segment(cx, recovery, &segment);

@@ -106,5 +106,6 @@ impl Log {
         self.known.retain(|(known, ..)| *known <= offset);
         self.fail_jobs(cx, ReadError::NotOpen);
         self.retention = None;
+        self.truncate_cleaner(cx, offset);
     }
 }

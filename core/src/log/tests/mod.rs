@@ -1,6 +1,7 @@
 //! The log against a disk that forgets, fails, lies about order, and is damaged.
 
 mod basics;
+mod compaction;
 mod crash;
 mod damage;
 pub(crate) mod disk;

@@ -134,6 +134,7 @@ impl LogManager {
         partitions: &Partitions,
     ) {
         let cluster = env.cluster();
+        self.cleaner = Some(super::CleanerSchedule::new(env.io.now.instant, cluster));
         self.housekeeping = Some(Housekeeping::new(env.io.now.instant, cluster));
         self.synced_marks
             .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());

@@ -4,6 +4,7 @@
 //! across a crash at any point.
 
 mod checkpointing;
+mod cleaning;
 mod cuts;
 mod housekeeping;
 mod leftovers;
@@ -17,6 +18,7 @@ use std::collections::{BTreeMap, VecDeque};
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
 use self::{
+    cleaning::CleanerSchedule,
     cuts::{AwaitedCheckpoint, PendingCuts},
     housekeeping::{Chore, Housekeeping},
     leftovers::Leftovers,
@@ -52,6 +54,7 @@ pub(crate) struct LogManager {
     synced_marks: SyncedMarks,
     log_starts: LogStarts<SlotId>,
     housekeeping: Option<Housekeeping>,
+    cleaner: Option<CleanerSchedule>,
     opener: Opener,
     cuts: PendingCuts,
     new_starts: AwaitedCheckpoint,
@@ -72,6 +75,7 @@ impl LogManager {
             synced_marks: SyncedMarks::new(LOG_DIR, &root),
             log_starts: LogStarts::default(),
             housekeeping: None,
+            cleaner: None,
             opener: Opener::default(),
             cuts: PendingCuts::default(),
             new_starts: AwaitedCheckpoint::default(),
@@ -117,6 +121,9 @@ impl LogManager {
         self.synced_marks.on_timeout(env.io.storage, now);
         self.leftovers.on_timeout(env.io.storage, LOG_DIR, now);
         self.stale_names.on_timeout(now);
+        if let Some(cleaner) = &mut self.cleaner {
+            cleaner.on_timeout(env, partitions);
+        }
         while let Some(chore) = self
             .housekeeping
             .as_mut()
@@ -136,6 +143,7 @@ impl LogManager {
         let retry = |at: Option<Instant>, kind| at.filter(|_| !self.checkpoints.is_writing(kind));
         let deadlines = [
             self.housekeeping.as_ref().map(Housekeeping::deadline),
+            self.cleaner.as_ref().and_then(CleanerSchedule::deadline),
             self.synced_marks.deadline(),
             self.cuts.deadline().filter(|_| self.phase.may_truncate()),
             retry(self.new_starts.deadline(), CheckpointKind::LogStart),
@@ -150,6 +158,9 @@ impl LogManager {
     }
 
     pub(super) fn end_turn(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        if let Some(cleaner) = &mut self.cleaner {
+            cleaner.end_turn(env.io.now.instant, partitions);
+        }
         self.write_log_starts(env, partitions);
         if self.phase.may_truncate()
             && self.cuts.wants_checkpoint(env.io.now.instant)

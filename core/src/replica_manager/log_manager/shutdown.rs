@@ -46,8 +46,9 @@ impl LogManager {
     }
 
     /// Stops periodic checkpoints, so that the final ones are the last.
-    pub(crate) const fn stop_housekeeping(&mut self) {
+    pub(crate) fn stop_housekeeping(&mut self) {
         self.housekeeping = None;
+        self.cleaner = None;
     }
 
     /// Starts the final checkpoints. Returns false, and writes nothing, while an older write of one of them is in progress.

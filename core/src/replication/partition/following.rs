@@ -203,6 +203,12 @@ impl Partition {
         let Stage::Lowering(cut) = following.stage else {
             return;
         };
+        if self.log.is_swapping() {
+            // The next checkpoint write retries the truncation.
+            return effects
+                .duties
+                .push(PartitionDuty::LowerRecoveryPoint(cut.kept(&self.log)));
+        }
         following.stage = Stage::Truncating;
         following.leader_high_watermark = None;
         let restart = std::mem::take(&mut following.restart);
@@ -283,11 +289,15 @@ impl Partition {
                 is_empty: self.log.start() == self.log.end(),
                 latest: self.log.latest_epoch(),
                 leader_epoch: self.assignment.epoch,
-                compact: self.settings.log.compact,
+                // The topic may have been compacted under an earlier policy, but never above the high watermark.
+                compact: self.log.may_have_gaps() || self.log.end() < answer.high_watermark,
             };
             let payload = payload::check(&answer.records, &expected);
             if let Some(fault) = payload.fault {
                 self.refuse_payload(log, fault, effects);
+            }
+            if payload.has_gaps && !self.log.allow_gaps(log) {
+                return self.pause_following(log);
             }
             if let Some(base) = payload.restart_at {
                 // The leader's log begins within this batch, and ours with the whole of it. It cannot be asked for again: its

@@ -1,6 +1,7 @@
 //! One partition on this broker: its log, its role, and what waits for it.
 
 mod appending;
+mod compacting;
 mod duty;
 mod following;
 mod leading;
@@ -259,6 +260,7 @@ impl Partition {
         }
         let is_new_epoch = assignment.epoch > known.epoch;
         self.assignment = assignment;
+        self.note_replication();
         if is_new_epoch {
             self.drop_role(AppendFailure::NotLeader, effects);
             self.take_role(log, effects);
@@ -368,9 +370,10 @@ impl Partition {
                 effects.dirty |= self.settings.rule == FlushRule::Durable && !is_part;
                 self.take_role(log, effects);
             }
-            // Where every record is flushed, the next flush covers these.
+            // Where every record is flushed, the next flush covers these. The cleaner cannot wait for one.
             LogEvent::SealWritten => {
-                effects.dirty |= self.settings.rule == FlushRule::Replicated;
+                effects.dirty |=
+                    self.settings.rule == FlushRule::Replicated || self.settings.log.compact;
             }
             LogEvent::AppendFailed { from, fault } => {
                 effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();

@@ -1,0 +1,79 @@
+//! Rewrites a stored batch for compaction. Its offset range and leader epoch never change.
+
+use bytes::Bytes;
+
+use super::{
+    Attributes, Batch, BatchHeader, Compression, CompressionType, NO_TIMESTAMP, Record,
+    RecordHeader, compress,
+    header::{ATTRIBUTES_AT, BASE_TIMESTAMP_AT, COUNT_AT, MAX_TIMESTAMP_AT, PRODUCER_ID_AT},
+    record::write_record,
+};
+
+impl Batch {
+    /// Returns the batch with only `records`, in its own codec; `None` if there are none or they cannot be encoded.
+    ///
+    /// A delete horizon takes the place of the base timestamp (KIP-534).
+    pub(crate) fn retaining<'r>(
+        header: BatchHeader<'_>,
+        records: impl Iterator<Item = Record<'r>>,
+        delete_horizon: Option<i64>,
+    ) -> Option<Self> {
+        let (mut base_timestamp, mut max_timestamp) = (delete_horizon, NO_TIMESTAMP);
+        let mut body: Vec<u8> = Vec::new();
+        let mut count: i32 = 0;
+        for record in records {
+            let headers: Vec<RecordHeader<'_>> = record.headers.collect();
+            let offset_delta = i32::try_from(record.offset - header.base_offset()).ok()?;
+            let time_delta = record
+                .timestamp
+                .wrapping_sub(*base_timestamp.get_or_insert(record.timestamp));
+            write_record(
+                &mut body,
+                offset_delta,
+                time_delta,
+                record.key,
+                record.value,
+                &headers,
+            )?;
+            max_timestamp = max_timestamp.max(record.timestamp);
+            count += 1;
+        }
+        let attributes = header
+            .attributes()
+            .with_delete_horizon(delete_horizon.is_some());
+        let body = compress(Compression::of(attributes.codec()?), &body).ok()?;
+        let mut head = *header.bytes();
+        put(&mut head, ATTRIBUTES_AT, &attributes.bits().to_be_bytes());
+        put(
+            &mut head,
+            BASE_TIMESTAMP_AT,
+            &base_timestamp.filter(|_| count > 0)?.to_be_bytes(),
+        );
+        put(&mut head, MAX_TIMESTAMP_AT, &max_timestamp.to_be_bytes());
+        put(&mut head, COUNT_AT, &count.to_be_bytes());
+        Self::from_parts(head, Bytes::new()).with_body(body.into())
+    }
+
+    /// Returns the batch without records. It has no timestamps either, so a lookup by time never stops at it.
+    pub(crate) fn emptied(header: BatchHeader<'_>, keeps_producer: bool) -> Self {
+        let attributes = Attributes::with_codec(CompressionType::None)
+            .with_transactional(keeps_producer && header.attributes().is_transactional());
+        let mut head = *header.bytes();
+        put(&mut head, ATTRIBUTES_AT, &attributes.bits().to_be_bytes());
+        // Both timestamps and the three producer fields are adjacent, and -1 means "none" in each.
+        let unset_end = if keeps_producer {
+            PRODUCER_ID_AT
+        } else {
+            COUNT_AT
+        };
+        head[BASE_TIMESTAMP_AT..unset_end].fill(0xff);
+        head[COUNT_AT..].fill(0);
+        Self::from_parts(head, Bytes::new())
+            .with_body(Bytes::new())
+            .expect("an empty body fits")
+    }
+}
+
+fn put(head: &mut [u8], at: usize, field: &[u8]) {
+    head[at..at + field.len()].copy_from_slice(field);
+}

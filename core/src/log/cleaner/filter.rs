@@ -1,0 +1,223 @@
+//! Decides which records survive a pass.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use super::offset_map::OffsetMap;
+use crate::{
+    batch::{Batch, BatchHeader, Record, Records},
+    ids::Offset,
+    log::{Log, RECORDS_BYTES_MAX, scan::BatchFacts},
+    planted::Planted,
+};
+
+/// The work of hashing and looking up one key, in bytes of copying.
+const RECORD_COST: usize = 64;
+
+/// What becomes of a batch.
+pub(super) enum Fate {
+    Keep,
+    Replace(Batch),
+    Remove,
+}
+
+/// Sees the dirty batches once to map their keys, then all batches from the log start in order.
+#[derive(Debug)]
+pub(super) struct Filter {
+    map: OffsetMap,
+    /// The offsets whose keys are mapped. The end falls if the map fills up. Nothing above it changes.
+    dirty: Range<Offset>,
+    delete_retention_ms: i64,
+    /// Producers with a surviving batch since their last marker.
+    open_transactions: BTreeSet<i64>,
+    /// A batch could not be rewritten. It may hold any key, so later tombstones must stay.
+    saw_opaque: bool,
+    horizon: Option<i64>,
+    work: usize,
+}
+
+impl Filter {
+    pub(super) const fn new(
+        map: OffsetMap,
+        dirty: Range<Offset>,
+        delete_retention_ms: i64,
+    ) -> Self {
+        Self {
+            map,
+            dirty,
+            delete_retention_ms,
+            open_transactions: BTreeSet::new(),
+            saw_opaque: false,
+            horizon: None,
+            work: 0,
+        }
+    }
+
+    pub(super) const fn end(&self) -> Offset {
+        self.dirty.end
+    }
+
+    /// Returns the latest delete horizon among the survivors.
+    pub(super) const fn horizon(&self) -> Option<i64> {
+        self.horizon
+    }
+
+    /// Returns the work done so far, in decompressed bytes.
+    pub(super) const fn work(&self) -> usize {
+        self.work
+    }
+
+    pub(super) fn map_keys(&mut self, log: &Log, facts: &BatchFacts, batch: &[u8]) {
+        let header = BatchHeader::read(batch).expect("the batch was verified");
+        let is_dirty = facts.last >= self.dirty.start && facts.base < self.dirty.end;
+        if !is_dirty || header.attributes().is_control() || is_aborted(log, header, facts) {
+            return;
+        }
+        let Some(records) = self.decode(facts, batch) else {
+            return;
+        };
+        for record in records.iter().flatten() {
+            if let Some(key) = record.key
+                && self.dirty.contains(&record.offset)
+                && !self.map.insert(key, record.offset)
+            {
+                self.dirty.end = record.offset;
+            }
+        }
+    }
+
+    /// `is_last` marks the last batch of the new segment.
+    pub(super) fn judge(
+        &mut self,
+        log: &Log,
+        now_ms: i64,
+        facts: &BatchFacts,
+        batch: &[u8],
+        is_last: bool,
+    ) -> Fate {
+        let header = BatchHeader::read(batch).expect("the batch was verified");
+        let attributes = header.attributes();
+        let holds_state = holds_producer_state(log, header, facts);
+        // A marker outlives every batch of its transaction.
+        let is_needed_marker = attributes.is_control()
+            && (self.open_transactions.remove(&header.producer_id()) || holds_state);
+        if facts.base >= self.dirty.end || is_needed_marker {
+            return Fate::Keep;
+        }
+        let mut fate = if !attributes.is_control() && is_aborted(log, header, facts) {
+            Fate::Remove
+        } else {
+            self.filter_records(log, now_ms, header, facts, batch)
+                .unwrap_or_else(|| {
+                    self.saw_opaque = true;
+                    Fate::Keep
+                })
+        };
+        if matches!(fate, Fate::Remove) && holds_state {
+            fate = Fate::Replace(Batch::emptied(header, true));
+        }
+        // Followers and recovery derive the leader epochs' offsets from the batches.
+        let starts_epoch =
+            log.epochs.epoch_for(facts.base - 1) != Some(facts.epoch) && facts.base > log.start;
+        let ends_epoch =
+            log.epochs.epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start;
+        match fate {
+            Fate::Remove if is_last || starts_epoch || ends_epoch => {
+                Fate::Replace(Batch::emptied(header, false))
+            }
+            Fate::Keep | Fate::Replace(_)
+                if attributes.is_transactional() && !attributes.is_control() =>
+            {
+                self.open_transactions.insert(header.producer_id());
+                fate
+            }
+            _ => fate,
+        }
+    }
+
+    /// Returns `None` if the batch cannot be decoded or encoded.
+    fn filter_records(
+        &mut self,
+        log: &Log,
+        now_ms: i64,
+        header: BatchHeader<'_>,
+        facts: &BatchFacts,
+        batch: &[u8],
+    ) -> Option<Fate> {
+        let records = self.decode(facts, batch)?;
+        let is_marker = header.attributes().is_control();
+        let may_expire = facts.last < self.dirty.end && !self.saw_opaque;
+        let mut horizon = header.delete_horizon();
+        if log.planted.has(Planted::B51) {
+            horizon = Some(facts.max_timestamp.saturating_add(self.delete_retention_ms));
+        }
+        let is_expired = may_expire
+            && log.cleaner.is_fully_replicated
+            && horizon.is_some_and(|horizon| horizon <= now_ms)
+            && (!is_marker || log.may_remove_abort_marker(facts.base));
+        let mut has_expiring = false;
+        let survives = |record: Record<'_>| {
+            let expires = is_marker || record.value.is_none();
+            let is_latest = is_marker
+                || record
+                    .key
+                    .is_some_and(|key| !self.map.supersedes(key, record.offset));
+            let survives =
+                record.offset >= self.dirty.end || (is_latest && !(expires && is_expired));
+            has_expiring |= survives && expires;
+            survives
+        };
+        let survivors: Vec<bool> = records.iter().flatten().map(survives).collect();
+        if has_expiring && may_expire {
+            horizon.get_or_insert_with(|| now_ms.saturating_add(self.delete_retention_ms));
+            self.horizon = self.horizon.max(horizon);
+        }
+        if !survivors.contains(&true) {
+            return Some(Fate::Remove);
+        }
+        if !survivors.contains(&false) && horizon == header.delete_horizon() {
+            return Some(Fate::Keep);
+        }
+        let records = records.iter().flatten().zip(survivors);
+        let records = records.filter_map(|(record, survives)| survives.then_some(record));
+        Batch::retaining(header, records, horizon).map(Fate::Replace)
+    }
+
+    /// Returns `None` for malformed records, which the first release stored unchecked.
+    fn decode<'b>(&mut self, facts: &BatchFacts, batch: &'b [u8]) -> Option<Records<'b>> {
+        let records = Records::open(batch, RECORDS_BYTES_MAX).ok()?;
+        self.work += records.unpacked_size();
+        let mut next = facts.base;
+        for record in &records {
+            self.work += RECORD_COST;
+            next = record
+                .ok()
+                .filter(|record| (next..=facts.last).contains(&record.offset))?
+                .offset
+                + 1;
+        }
+        Some(records)
+    }
+}
+
+fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
+    let is_forgotten = |marker: Offset| {
+        log.planted.has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
+    };
+    header.attributes().is_transactional()
+        && log
+            .aborted_transactions(facts.base, facts.next())
+            .any(|aborted| {
+                aborted.producer_id == header.producer_id() && !is_forgotten(aborted.last_offset)
+            })
+}
+
+/// A replica that is rebuilt from this log needs the producer's epoch, and every batch that the producer may still retry.
+fn holds_producer_state(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
+    let entry = log.producers().get(header.producer_id());
+    entry.is_some_and(|entry| {
+        entry
+            .batches()
+            .iter()
+            .any(|cached| cached.last_offset == facts.last)
+    }) || log.producers().is_last_batch(header)
+}

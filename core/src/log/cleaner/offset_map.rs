@@ -1,0 +1,74 @@
+//! The latest offset of each key, in a table of fixed size.
+
+use std::fmt;
+
+use siphasher::sip128::SipHasher13;
+
+use crate::ids::Offset;
+
+/// A key's 128-bit digest, then its offset plus one. A free slot is all zeros, so the allocator need not touch the pages.
+type Slot = [u64; 3];
+
+/// The memory of one pass's [`OffsetMap`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MapBudget {
+    pub(crate) bytes: usize,
+    /// The share of slots that may be used, in millionths.
+    pub(crate) load_ppm: u32,
+}
+
+/// Open addressing with linear probing. The hash is keyed, so a producer cannot craft a key that displaces another.
+pub(super) struct OffsetMap {
+    slots: Vec<Slot>,
+    room: usize,
+    hasher: SipHasher13,
+}
+
+impl OffsetMap {
+    pub(super) fn new(budget: MapBudget, keys_max: usize, secret: &[u8; 16]) -> Self {
+        let slots = (budget.bytes / size_of::<Slot>()).max(2);
+        let load_ppm = budget.load_ppm.min(950_000) as usize;
+        let room = (slots.saturating_mul(load_ppm) / 1_000_000)
+            .min(keys_max)
+            .max(1);
+        Self {
+            slots: vec![[0; 3]; slots.min(room * 2)],
+            room,
+            hasher: SipHasher13::new_with_key(secret),
+        }
+    }
+
+    /// Returns false if the key is new and the map is full.
+    pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
+        let (at, [high, low]) = self.find(key);
+        if self.slots[at][2] == 0 {
+            if self.room == 0 {
+                return false;
+            }
+            self.room -= 1;
+        }
+        self.slots[at] = [high, low, offset.unsigned_abs() + 1];
+        true
+    }
+
+    /// Returns whether the key has a record above `offset`.
+    pub(super) fn supersedes(&self, key: &[u8], offset: Offset) -> bool {
+        self.slots[self.find(key).0][2] > offset.unsigned_abs() + 1
+    }
+
+    fn find(&self, key: &[u8]) -> (usize, [u64; 2]) {
+        let digest: [u64; 2] = self.hasher.hash(key).as_u64().into();
+        let mut at =
+            usize::try_from(digest[0] % self.slots.len() as u64).expect("below the length");
+        while self.slots[at][2] != 0 && self.slots[at][..2] != digest {
+            at = (at + 1) % self.slots.len();
+        }
+        (at, digest)
+    }
+}
+
+impl fmt::Debug for OffsetMap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "OffsetMap(room for {} keys)", self.room)
+    }
+}

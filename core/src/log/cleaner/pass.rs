@@ -1,0 +1,336 @@
+//! One pass over a log: map the dirty keys, then rewrite the segments group by group from the log start.
+//!
+//! The order matters. A tombstone or marker goes only after the swaps that removed its records are durable.
+//! Segment indexes stay valid during a pass, because deletion waits for it and truncation cancels it.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use bytes::Bytes;
+
+use super::{
+    Retired,
+    filter::{Fate, Filter},
+    output::{Output, Steps},
+    selection,
+};
+use crate::{
+    event::Event,
+    log::{
+        Log, LogContext, LogEvent,
+        read::{Cursor, Walk, WalkEnd},
+        scan::crc_fits,
+        segment::FileKind,
+        side_files::Failure,
+    },
+    storage::{Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, OpId, OpResult},
+    time::Instant,
+};
+
+/// The work between two pauses; a batch is never split. The clock stands still within a turn, so this bounds a turn.
+const TURN_BYTES: u32 = 128 << 10;
+const PAUSE_MS: u64 = 1;
+
+#[derive(Debug)]
+enum Stage {
+    Map,
+    /// Between two groups.
+    NextGroup,
+    Copy(Output),
+    /// The output is complete and waits for the swap.
+    Finished(Output),
+    /// The log serves the new segment while the files are renamed. This cannot be cancelled.
+    Swap(Vec<Retired>),
+    Cancelled,
+}
+
+pub(super) enum Status {
+    Running,
+    Complete,
+    Cancelled,
+}
+
+#[derive(Debug)]
+pub(super) struct Pass {
+    filter: Filter,
+    stage: Stage,
+    /// Indexes of the segments that the output replaces.
+    group: Range<usize>,
+    /// Index of the segment being read.
+    source: usize,
+    cursor: Cursor,
+    read_bytes: u32,
+    chunk: Option<Bytes>,
+    steps: Steps,
+    in_flight: BTreeMap<OpId, FileOp>,
+    paused_until: Option<Instant>,
+    is_cancelled: bool,
+    bytes_before: u64,
+    bytes_after: u64,
+}
+
+impl Pass {
+    pub(super) fn new(log: &Log, filter: Filter, first_dirty_segment: usize) -> Self {
+        Self {
+            filter,
+            stage: Stage::Map,
+            group: 0..0,
+            source: first_dirty_segment,
+            cursor: log.exact(log.segments[first_dirty_segment].base, 0),
+            read_bytes: TURN_BYTES,
+            chunk: None,
+            steps: Steps::new(),
+            in_flight: BTreeMap::new(),
+            paused_until: None,
+            is_cancelled: false,
+            bytes_before: 0,
+            bytes_after: 0,
+        }
+    }
+
+    pub(super) const fn filter(&self) -> &Filter {
+        &self.filter
+    }
+
+    pub(super) const fn is_swapping(&self) -> bool {
+        matches!(self.stage, Stage::Swap(_))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.paused_until.filter(|_| self.in_flight.is_empty())
+    }
+
+    pub(super) fn awaits(&self, id: OpId) -> bool {
+        self.in_flight.contains_key(&id)
+    }
+
+    pub(super) const fn cancel(&mut self) {
+        self.is_cancelled = true;
+    }
+
+    /// Returns the open files that the log does not know.
+    pub(super) fn abandon(self) -> Vec<FileId> {
+        match self.stage {
+            Stage::Copy(output) | Stage::Finished(output) => output.files().into(),
+            Stage::Swap(retired) => retired.iter().filter_map(|old| old.file).collect(),
+            Stage::Cancelled => self
+                .steps
+                .iter()
+                .flatten()
+                .filter_map(FileOp::file)
+                .collect(),
+            Stage::Map | Stage::NextGroup => Vec::new(),
+        }
+    }
+
+    pub(super) fn on_completion(
+        &mut self,
+        log: &Log,
+        cx: &mut LogContext<'_>,
+        completion: Completion,
+    ) -> Result<(), Failure> {
+        let op = self
+            .in_flight
+            .remove(&completion.id)
+            .expect("the completion was awaited");
+        match (completion.result, op) {
+            (Ok(OpResult::Data(chunk)), _) => self.chunk = Some(chunk),
+            (Ok(_), _) => {}
+            (Err(fault), FileOp::Sync { .. }) => return Err(Failure::Sync(log.dir.clone(), fault)),
+            (Err(fault), FileOp::Remove { .. }) if fault.kind == FaultKind::NotFound => {}
+            (Err(fault), op) if self.is_swapping() && fault.kind == FaultKind::NoSpace => {
+                self.steps.push_front(vec![op]);
+                self.paused_until = Some(cx.now.instant.plus_millis(FULL_DISK_PAUSE_MS));
+            }
+            (Err(fault), _) if self.is_swapping() => {
+                return Err(Failure::Fault(log.dir.clone(), fault));
+            }
+            (Err(fault), _) => self.give_up(log, cx, fault.to_string()),
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, log: &Log, cx: &mut LogContext<'_>, reason: String) {
+        if !std::mem::replace(&mut self.is_cancelled, true) {
+            cx.events.push(LogEvent::Notice(Event::CompactionFailed {
+                partition: log.partition.clone(),
+                reason,
+            }));
+        }
+    }
+
+    /// Works until the pass must wait for storage or for its deadline.
+    pub(super) fn advance(
+        &mut self,
+        log: &mut Log,
+        cx: &mut LogContext<'_>,
+    ) -> Result<Status, Failure> {
+        // The aborted transactions are incomplete while the producer state reloads.
+        self.is_cancelled |= !log.config.compact || log.producers.is_loading();
+        while self.in_flight.is_empty() {
+            self.paused_until.take_if(|until| *until <= cx.now.instant);
+            if self.paused_until.is_some() {
+                break;
+            }
+            if self.is_cancelled && !matches!(self.stage, Stage::Swap(_) | Stage::Cancelled) {
+                self.steps.clear();
+            }
+            if let Some(step) = self.steps.pop_front() {
+                self.in_flight.extend(
+                    step.into_iter()
+                        .map(|op| (cx.storage.submit(log.owner, op.clone()), op)),
+                );
+                continue;
+            }
+            let is_reading = match self.stage {
+                Stage::Map => !self.is_cancelled && !self.has_mapped_all(log),
+                Stage::Copy(_) => !self.is_cancelled && self.source < self.group.end,
+                _ => false,
+            };
+            if is_reading {
+                self.read(log, cx)?;
+            } else if let Some(status) = self.next_stage(log, cx) {
+                return Ok(status);
+            }
+        }
+        Ok(Status::Running)
+    }
+
+    fn has_mapped_all(&self, log: &Log) -> bool {
+        self.cursor.chain.next().unwrap_or(log.end) >= self.filter.end()
+    }
+
+    /// Returns the status once the pass is over.
+    fn next_stage(&mut self, log: &mut Log, cx: &mut LogContext<'_>) -> Option<Status> {
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Cancelled) {
+            Stage::Swap(retired) => {
+                log.on_swapped(cx, retired);
+                Stage::NextGroup
+            }
+            Stage::Copy(output) | Stage::Finished(output) if self.is_cancelled => {
+                self.steps = output.discard();
+                Stage::Cancelled
+            }
+            Stage::Cancelled => return Some(Status::Cancelled),
+            Stage::Map | Stage::NextGroup if self.is_cancelled => Stage::Cancelled,
+            Stage::Map | Stage::NextGroup => {
+                self.group = selection::group(log, self.group.end, self.filter.end());
+                if self.group.is_empty() {
+                    cx.events.push(LogEvent::Notice(Event::LogCompacted {
+                        partition: log.partition.clone(),
+                        end: self.filter.end(),
+                        bytes_before: self.bytes_before,
+                        bytes_after: self.bytes_after,
+                    }));
+                    return Some(Status::Complete);
+                }
+                self.seek(log, self.group.start);
+                let (output, steps) = Output::create(cx, &log.dir, log.segments[self.source].base);
+                self.steps = steps;
+                Stage::Copy(output)
+            }
+            Stage::Copy(mut output) => {
+                if output.size().is_none() {
+                    self.give_up(log, cx, "the cleaned segment exceeds 2 GiB".to_owned());
+                }
+                self.steps = output.finish();
+                Stage::Finished(output)
+            }
+            Stage::Finished(output) => self.try_swap(log, cx, output),
+        };
+        None
+    }
+
+    fn try_swap(&mut self, log: &mut Log, cx: &mut LogContext<'_>, output: Output) -> Stage {
+        let checkpoint = &log.cleaner.checkpoint;
+        // An index that was rebuilt meanwhile is still being written under its old name.
+        self.is_cancelled |= log.segments[self.group.clone()]
+            .iter()
+            .any(|old| old.memory().is_some())
+            || (!checkpoint.exists() && checkpoint.is_idle());
+        if self.is_cancelled
+            || !checkpoint.exists()
+            || log.is_opening_below(log.segments[self.group.end].base)
+        {
+            self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
+            return Stage::Finished(output);
+        }
+        let new = output.segment(log, self.group.end - 1);
+        self.bytes_after += u64::from(new.size);
+        let old = log.replace_segments(cx, self.group.clone(), new);
+        self.bytes_before += old.iter().map(|old| u64::from(old.size)).sum::<u64>();
+        self.group.end = self.group.start + 1;
+        self.steps = output.swap(&old);
+        Stage::Swap(
+            old.iter()
+                .map(|old| Retired {
+                    path: output.retired_path(old),
+                    file: old.log.id,
+                })
+                .collect(),
+        )
+    }
+
+    fn seek(&mut self, log: &Log, source: usize) {
+        self.source = source;
+        self.cursor = log.exact(log.segments[source].base, 0);
+    }
+
+    /// Requests the next chunk of the source segment, or processes the one that has arrived.
+    fn read(&mut self, log: &mut Log, cx: &mut LogContext<'_>) -> Result<(), Failure> {
+        let (base, size) = (
+            log.segments[self.source].base,
+            log.segments[self.source].size,
+        );
+        let Some(chunk) = self.chunk.take() else {
+            match log.data_read(cx, base, &mut self.cursor, self.read_bytes) {
+                Some(read) => self.steps.push_back(vec![read]),
+                None => self.seek(log, self.source + 1),
+            }
+            return Ok(());
+        };
+        let (now_ms, interval) = (cx.now.wall.as_millis(), log.config.index_interval_bytes);
+        let left_in_group =
+            (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
+        let work_max = self.filter.work() + TURN_BYTES as usize;
+        let mut is_corrupt = false;
+        let end = log.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
+            is_corrupt = !crc_fits(batch);
+            if is_corrupt {
+                return Walk::Stop;
+            }
+            if let Stage::Copy(output) = &mut self.stage {
+                match self.filter.judge(
+                    log,
+                    now_ms,
+                    facts,
+                    batch,
+                    left_in_group == Some(at + batch.len()),
+                ) {
+                    Fate::Keep => output.push(batch, interval),
+                    Fate::Replace(batch) => output.push(&batch.to_bytes(), interval),
+                    Fate::Remove => {}
+                }
+            } else {
+                self.filter.map_keys(log, facts, batch);
+            }
+            if self.filter.work() < work_max {
+                Walk::On
+            } else {
+                Walk::StopAfter
+            }
+        });
+        self.read_bytes = match end {
+            WalkEnd::More(need) => need.max(TURN_BYTES),
+            WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => TURN_BYTES,
+            _ => {
+                let path = log.segments[self.source].path(&log.dir, FileKind::Log);
+                return Err(Failure::Corrupt(path, u64::from(self.cursor.at)));
+            }
+        };
+        if let Stage::Copy(output) = &mut self.stage {
+            self.steps = output.drain();
+        }
+        self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
+        Ok(())
+    }
+}

@@ -1,0 +1,543 @@
+//! Compaction keeps the latest record of each key, whatever interrupts it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::{
+    disk::{Draw, Keep},
+    host::{FailRule, Host, dir, fresh, small_config},
+};
+use crate::{
+    batch::{
+        BatchBuilder, BatchIter, Compression, CompressionType, Marker, NewRecord, ProducerState,
+        RecordHeader, Records,
+    },
+    config,
+    event::StartReason,
+    ids::{Epoch, Offset},
+    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, MapBudget, OpenHint},
+    storage::{FaultKind, FileOp},
+    time::Timestamp,
+};
+
+/// Offset, key and value.
+type Row = (Offset, u8, Option<u8>);
+
+const HEADERS: [RecordHeader<'_>; 1] = [RecordHeader {
+    key: b"h",
+    value: None,
+}];
+const DAY_MS: i64 = 86_400_000;
+
+fn compacted() -> LogConfig {
+    LogConfig {
+        compact: true,
+        delete: false,
+        ..small_config()
+    }
+}
+
+fn opened(config: LogConfig) -> Host {
+    let mut host = Host::new(config, fresh());
+    host.open();
+    host.run();
+    host.log.set_fully_replicated(true);
+    host
+}
+
+/// Each record's timestamp is 1000 plus its offset.
+fn write_with(host: &mut Host, mut builder: BatchBuilder, records: &[(u8, Option<u8>)]) {
+    for (timestamp, (key, value)) in (1000 + host.log.end()..).zip(records) {
+        let value = value.as_ref().map(std::slice::from_ref);
+        builder
+            .append(&NewRecord {
+                timestamp,
+                key: Some(&[*key]),
+                value,
+                headers: &HEADERS,
+            })
+            .unwrap();
+    }
+    append(host, &builder.build().unwrap());
+}
+
+fn append(host: &mut Host, batch: &Bytes) {
+    let epoch = Epoch(1 + host.log.end() as i32 / 25);
+    host.with(|log, cx| log.append(cx, AppendBatch::split(batch).unwrap(), epoch))
+        .unwrap();
+    host.flush_all();
+}
+
+fn write(host: &mut Host, records: &[(u8, Option<u8>)]) {
+    write_with(host, BatchBuilder::new(Compression::None), records);
+}
+
+/// Writes batches of all codecs over twelve keys.
+fn fill(host: &mut Host, seed: u64, batches: u8) {
+    let mut draw = Draw(seed * 7919 + 1);
+    for value in 0..batches {
+        let codec = Compression::of(CompressionType::from_id(value % 5).unwrap());
+        let records =
+            [(); 3].map(|()| (draw.below(12) as u8, (draw.below(4) > 0).then_some(value)));
+        write_with(host, BatchBuilder::new(codec), &records);
+    }
+}
+
+fn rows(host: &mut Host) -> Vec<Row> {
+    let bytes = host
+        .read_all()
+        .unwrap_or_else(|error| panic!("{error}: {:?}", host.events.last()));
+    let mut rows = Vec::new();
+    for batch in BatchIter::new(&bytes, 0).with_crc() {
+        let batch = batch.unwrap();
+        for record in &Records::open(batch.bytes(), 1 << 20).unwrap() {
+            let record = record.unwrap();
+            if !batch.header().attributes().is_control() {
+                assert_eq!(record.timestamp, 1000 + record.offset);
+                assert!(record.headers.eq(HEADERS));
+            }
+            rows.push((
+                record.offset,
+                record.key.unwrap()[0],
+                record.value.map(|value| value[0]),
+            ));
+        }
+    }
+    rows
+}
+
+fn offsets(host: &mut Host) -> Vec<Offset> {
+    rows(host).iter().map(|row| row.0).collect()
+}
+
+fn latest(rows: &[Row]) -> Vec<Row> {
+    let by_key: BTreeMap<u8, Row> = rows.iter().map(|row| (row.1, *row)).collect();
+    rows.iter()
+        .copied()
+        .filter(|row| by_key[&row.1] == *row)
+        .collect()
+}
+
+fn live(rows: &[Row]) -> Vec<Row> {
+    latest(rows)
+        .into_iter()
+        .filter(|row| row.2.is_some())
+        .collect()
+}
+
+fn eager() -> config::LogConfig {
+    let mut config = config::LogConfig::default();
+    config.max_compaction_lag_ms = 2000;
+    config
+}
+
+fn start(host: &mut Host, config: &config::LogConfig, high_watermark: Offset, map_bytes: usize) {
+    let budget = MapBudget {
+        bytes: map_bytes,
+        load_ppm: 900_000,
+    };
+    host.with(|log, cx| log.compact(cx, config, high_watermark, budget, || [3; 16]));
+}
+
+/// Runs operations and timers until the pass ends; false if the operation budget ends first.
+fn finish(host: &mut Host) -> bool {
+    while host.flush_all() {
+        if !host.log.is_compacting() {
+            return true;
+        }
+        host.now.instant = host.log.deadline().expect("a waiting pass has a deadline");
+        host.with(|log, cx| log.on_timeout(cx));
+    }
+    false
+}
+
+/// The first check rolls the active segment, and the second cleans it.
+fn clean_with(host: &mut Host, config: &config::LogConfig, high_watermark: Offset) -> bool {
+    (0..2).all(|_| {
+        start(host, config, high_watermark, 4096);
+        finish(host)
+    })
+}
+
+fn clean(host: &mut Host) -> bool {
+    clean_with(host, &eager(), host.log.end())
+}
+
+fn wait(host: &mut Host, millis: i64) {
+    host.now.wall = Timestamp::from_millis(host.now.wall.as_millis() + millis);
+}
+
+/// A log whose next pass merges segments, drops expired tombstones and cleans new records.
+fn half_cleaned() -> Host {
+    let mut host = opened(compacted());
+    fill(&mut host, 1, 18);
+    clean(&mut host);
+    fill(&mut host, 2, 7);
+    wait(&mut host, DAY_MS);
+    host
+}
+
+fn after_crash(end: Offset, recovery_point: Offset) -> OpenHint {
+    OpenHint {
+        synced: end,
+        recovery_point,
+        ..fresh()
+    }
+}
+
+#[test]
+fn idle_log_keeps_the_latest_record_of_each_key_at_any_map_size() {
+    for (seed, map_bytes) in [(1, 0), (2, 100), (3, 4096)] {
+        let mut host = opened(compacted());
+        fill(&mut host, seed, 20);
+        let expected = latest(&rows(&mut host));
+        for _ in 0..62 {
+            start(&mut host, &eager(), 60, map_bytes);
+            finish(&mut host);
+        }
+        assert_eq!(rows(&mut host), expected);
+        for offset in 0..60 {
+            let request = host.request(offset);
+            let slice = host.read(request).unwrap();
+            assert!(slice.size > 0 && slice.next_offset > offset);
+            let found = host.lookup(LookupTarget::Timestamp(1000 + offset)).unwrap();
+            assert_eq!(
+                found.map(|found| found.offset),
+                expected.iter().map(|row| row.0).find(|at| *at >= offset)
+            );
+        }
+    }
+}
+
+#[test]
+fn tombstone_stays_until_its_horizon_and_while_a_replica_lags() {
+    let mut host = opened(compacted());
+    write(&mut host, &[(1, Some(1)), (2, Some(2))]);
+    write(&mut host, &[(2, None)]);
+    wait(&mut host, 5 * DAY_MS);
+    clean(&mut host);
+    let (now, (disk, hint)) = (host.now, host.stop());
+    let mut host = Host::opened(disk, compacted(), hint);
+    host.now = now;
+    assert_eq!(host.log.first_dirty_offset(), 3);
+    for (millis, is_fully_replicated) in [(DAY_MS - 1, true), (1, false)] {
+        wait(&mut host, millis);
+        host.log.set_fully_replicated(is_fully_replicated);
+        write(&mut host, &[(3, None)]);
+        clean(&mut host);
+        assert_eq!(offsets(&mut host)[..2], [0, 2]);
+    }
+    host.log.set_fully_replicated(true);
+    wait(&mut host, DAY_MS);
+    clean(&mut host);
+    // Reading asserts that a consumer reaches the log end, although the last records are gone.
+    assert_eq!(offsets(&mut host), [0]);
+    let performed = host.performed;
+    clean(&mut host);
+    assert_eq!(host.performed, performed);
+}
+
+#[test]
+fn pass_respects_high_watermark_minimum_lag_and_dirty_ratio() {
+    let mut host = opened(compacted());
+    fill(&mut host, 1, 20);
+    let all = rows(&mut host);
+    let (disk, hint) = host.stop();
+    let mut host = Host::opened(disk, compacted(), hint);
+    let bases: Vec<Offset> = host
+        .log
+        .probe()
+        .segments
+        .iter()
+        .map(|segment| segment.0)
+        .collect();
+    let cleaned_below =
+        |end: Offset| [&latest(&all[..end as usize]), &all[end as usize..]].concat();
+    let mut config = config::LogConfig::default();
+    clean_with(&mut host, &config, bases[2] - 1);
+    assert_eq!(rows(&mut host), cleaned_below(bases[1]));
+    config.min_cleanable_dirty_ppm = 990_000;
+    clean_with(&mut host, &config, 60);
+    assert_eq!(rows(&mut host), cleaned_below(bases[1]));
+    config.min_cleanable_dirty_ppm = 0;
+    config.min_compaction_lag_ms = host.now.wall.as_millis() - 1000 - bases[2];
+    clean_with(&mut host, &config, 60);
+    assert_eq!(rows(&mut host), cleaned_below(bases[2]));
+}
+
+#[test]
+fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
+    let mut host = half_cleaned();
+    let (before, end, epochs) = (rows(&mut host), host.log.end(), host.log.probe().epochs);
+    let (now, (disk, hint)) = (host.now, host.stop());
+    let mut swaps = 0;
+    for budget in 0.. {
+        let mut host = Host::opened(disk.clone(), compacted(), hint);
+        (host.now, host.budget, host.order) = (now, budget, Some(Draw(budget + 1)));
+        host.log.set_fully_replicated(true);
+        let is_over = clean(&mut host);
+        for keep in [
+            Keep::All,
+            Keep::None,
+            Keep::Some(budget * 77),
+            Keep::Some(budget * 1031 + 9),
+        ] {
+            let hint = after_crash(end, if budget % 2 == 0 { 0 } else { end });
+            let mut disk = host.disk.clone();
+            disk.crash(keep);
+            let has_swap = disk
+                .names(&dir())
+                .iter()
+                .any(|name| name.ends_with(".swap"));
+            swaps += u32::from(has_swap);
+            for second in 0..if has_swap { 22 } else { 1 } {
+                // The policy has changed to `delete` meanwhile.
+                let mut host = Host::on(disk.clone(), small_config(), hint);
+                host.budget = second;
+                host.open();
+                host.run();
+                host.disk.crash(if has_swap {
+                    Keep::Some(budget * 131 + second * 2)
+                } else {
+                    Keep::All
+                });
+                let mut host = Host::opened(host.disk, small_config(), hint);
+                let what = format!("{budget} {keep:?} {second} {:?}", host.files().keys());
+                assert_eq!(
+                    (host.log.start(), host.log.end()),
+                    (0, end),
+                    "{what} {:?}",
+                    host.events
+                );
+                let after = rows(&mut host);
+                assert_eq!(live(&after), live(&before), "{what}");
+                assert!(after.iter().all(|row| before.contains(row)), "{what}");
+                assert_eq!(host.log.probe().epochs, epochs, "{what}");
+                assert!(
+                    ![".swap", ".cleaned", ".deleted"]
+                        .iter()
+                        .any(|suffix| what.contains(suffix)),
+                    "{what}"
+                );
+            }
+        }
+        if is_over {
+            break;
+        }
+    }
+    assert!(swaps > 50, "{swaps}");
+}
+
+#[test]
+fn reads_deletion_and_truncation_work_at_every_operation_of_a_pass() {
+    let mut host = half_cleaned();
+    let (before, end) = (rows(&mut host), host.log.end());
+    let (disk, hint) = host.stop();
+    for budget in 0.. {
+        let mut host = Host::opened(disk.clone(), compacted(), hint);
+        (host.budget, host.order) = (budget, Some(Draw(budget + 1)));
+        start(&mut host, &eager(), end, 4096);
+        if finish(&mut host) {
+            break;
+        }
+        host.budget = u64::MAX;
+        for offset in 0..end {
+            let request = host.request(offset);
+            host.with(|log, cx| log.read(cx, request));
+        }
+        host.run();
+        let is_read = |event: &&LogEvent| matches!(event, LogEvent::ReadDone { result: Ok(slice), .. } if slice.size > 0);
+        assert_eq!(host.events.iter().filter(is_read).count() as i64, end);
+        let kept = if budget % 2 == 0 {
+            host.with(|log, cx| log.delete_before(cx, 54, StartReason::DeleteRecords));
+            54..end
+        } else {
+            host.with(|log, cx| log.truncate_to(cx, end - 3));
+            0..end - 3
+        };
+        finish(&mut host);
+        let expected: Vec<Row> = before
+            .iter()
+            .copied()
+            .filter(|row| kept.contains(&row.0))
+            .collect();
+        let (disk, hint) = host.stop();
+        assert_eq!(
+            latest(&rows(&mut Host::opened(disk, compacted(), hint))),
+            latest(&expected),
+            "{budget}"
+        );
+    }
+}
+
+#[test]
+fn fetched_range_of_a_replaced_segment_stays_readable_for_the_delete_delay() {
+    let mut host = opened(compacted());
+    fill(&mut host, 1, 12);
+    let request = host.request(0);
+    let slice = host.read(request).unwrap();
+    let bytes = host.bytes(&slice);
+    clean(&mut host);
+    assert_eq!(host.bytes(&slice), bytes);
+    while let Some(deadline) = host.log.deadline() {
+        host.now.instant = deadline;
+        host.with(|log, cx| log.on_timeout(cx));
+        host.run();
+    }
+    assert_eq!(host.disk.open_files(), 3 * host.log.probe().segments.len());
+    assert!(host.files().keys().all(|name| !name.ends_with(".deleted")));
+}
+
+#[test]
+fn full_disk_delays_compaction_and_loses_nothing() {
+    let rules: [FailRule; 3] = [
+        |op| matches!(op, FileOp::Open { path, .. } if path.name().ends_with(".index.cleaned")),
+        |op| matches!(op, FileOp::Write { data, .. } if data.leaves_reserve),
+        |op| matches!(op, FileOp::Rename { to, .. } if to.name().ends_with(".log")),
+    ];
+    for rule in rules {
+        let mut host = opened(compacted());
+        fill(&mut host, 1, 12);
+        let expected = latest(&rows(&mut host));
+        (host.fail, host.budget) = (Some((rule, FaultKind::NoSpace)), 300);
+        if clean(&mut host) {
+            assert!(host.files().keys().all(|name| !name.ends_with(".cleaned")));
+        }
+        assert_eq!(host.log.first_dirty_offset(), 0);
+        (host.fail, host.budget) = (None, u64::MAX);
+        clean(&mut host);
+        assert_eq!(rows(&mut host), expected);
+    }
+}
+
+#[test]
+fn corrupt_segment_or_swap_takes_the_log_offline_with_its_files_intact() {
+    for name in ["00000000000000000000.log", "00000000000000000000.log.swap"] {
+        let mut host = opened(compacted());
+        fill(&mut host, 1, 12);
+        let mut bytes = host.files()["00000000000000000000.log"].clone();
+        bytes[70] ^= 1;
+        let (mut disk, hint) = host.stop();
+        disk.damage(&dir().join(name), Some(bytes));
+        let before = disk.files(&dir());
+        let mut host = Host::opened(disk, compacted(), hint);
+        clean(&mut host);
+        assert!(host.log.is_offline());
+        assert!(
+            before
+                .iter()
+                .all(|(name, bytes)| host.files()[name] == *bytes)
+        );
+    }
+}
+
+fn replicate(leader: &mut Host, config: LogConfig) -> Host {
+    let mut follower = opened(config);
+    assert!(!follower.with(|log, cx| log.allow_gaps(cx)));
+    follower.run();
+    for batch in BatchIter::new(&leader.read_all().unwrap(), 0) {
+        let batch = AppendBatch::split(&Bytes::copy_from_slice(batch.unwrap().bytes())).unwrap();
+        follower
+            .with(|log, cx| log.append_as_is(cx, batch))
+            .unwrap();
+    }
+    follower.flush_all();
+    follower
+}
+
+#[test]
+fn follower_tells_gaps_from_lost_writes_and_truncates_into_them() {
+    let mut leader = half_cleaned();
+    clean(&mut leader);
+    let all = rows(&mut leader);
+    let config = LogConfig {
+        segment_bytes: 200,
+        ..small_config()
+    };
+    let follower = replicate(&mut leader, config.clone());
+    assert_eq!(follower.log.probe().epochs, leader.log.probe().epochs);
+    let second = follower.log.probe().segments[1].0;
+    let (mut disk, hint) = follower.stop();
+    for offset in 0..leader.log.end() {
+        let mut follower = Host::opened(disk.clone(), config.clone(), after_crash(0, 0));
+        assert_eq!((follower.log.start(), follower.log.end()), (0, hint.synced));
+        let least = follower.log.end_after_truncation(offset);
+        follower.with(|log, cx| log.truncate_to(cx, offset));
+        follower.run();
+        assert!((least..=offset).contains(&follower.log.end()));
+        assert_eq!(
+            rows(&mut follower),
+            all[..all.partition_point(|row| row.0 < follower.log.end())]
+        );
+    }
+    disk.damage(&dir().join(&format!("{second:020}.log")), None);
+    assert_eq!(
+        Host::opened(disk, compacted(), after_crash(0, 0)).log.end(),
+        second
+    );
+}
+
+#[test]
+fn aborted_records_go_and_markers_outlive_their_records() {
+    let config = LogConfig {
+        segment_bytes: 100,
+        ..compacted()
+    };
+    let mut host = opened(config.clone());
+    let send = |host: &mut Host, producer_id, key| {
+        let producer = ProducerState {
+            producer_id,
+            producer_epoch: 0,
+            base_sequence: 0,
+        };
+        write_with(
+            host,
+            BatchBuilder::new(Compression::None)
+                .producer(producer)
+                .transactional(true),
+            &[(key, Some(1))],
+        );
+    };
+    let end = |host: &mut Host, producer_id, is_commit| {
+        append(
+            host,
+            &Marker {
+                producer_id,
+                producer_epoch: 0,
+                coordinator_epoch: 0,
+                is_commit,
+            }
+            .to_batch(1000)
+            .to_bytes(),
+        );
+    };
+    send(&mut host, 1, 7);
+    end(&mut host, 1, true);
+    send(&mut host, 2, 7);
+    send(&mut host, 3, 8);
+    end(&mut host, 3, true);
+    write(&mut host, &[(8, Some(2))]);
+    clean(&mut host);
+    assert_eq!(
+        offsets(&mut host),
+        [0, 1, 2, 3, 4, 5],
+        "an open transaction stops the cleaner"
+    );
+    end(&mut host, 2, false);
+    clean(&mut host);
+    assert_eq!(offsets(&mut host), [0, 1, 4, 5, 6]);
+    let follower = replicate(&mut host, config.clone());
+    assert!((1..=3).all(|id| follower.log.producers().get(id).unwrap().batches().len() == 1));
+    assert_eq!(follower.log.last_stable_offset(7), 7);
+
+    host.log.expire_producers(i64::MAX);
+    write(&mut host, &[(9, Some(1))]);
+    clean(&mut host);
+    assert_eq!(offsets(&mut host), [0, 1, 4, 5, 6, 7]);
+    wait(&mut host, DAY_MS);
+    clean(&mut host);
+    assert_eq!(offsets(&mut host), [0, 1, 5, 7]);
+    assert_eq!(host.log.aborted_transactions(0, 8).count(), 0);
+    assert_eq!(replicate(&mut host, config).log.last_stable_offset(8), 8);
+}

@@ -1,0 +1,137 @@
+//! Gives the compacted logs their turns. One pass runs at a time, so the broker holds one offset map.
+
+use std::collections::VecDeque;
+
+use rand_chacha::rand_core::Rng as _;
+
+use crate::{
+    cluster::Cluster,
+    config::millionths,
+    controller::features::Capability,
+    ids::Offset,
+    log::MapBudget,
+    replica_manager::Env,
+    replication::{Partitions, SlotId},
+    time::Instant,
+};
+
+/// How many logs one turn checks.
+const CHECKS_MAX: usize = 64;
+/// A backoff of 0 would check idle logs without pause.
+const BACKOFF_MS_MIN: u64 = 10;
+
+#[derive(Debug)]
+pub(super) struct CleanerSchedule {
+    next_round: Instant,
+    queue: VecDeque<SlotId>,
+    /// The log being compacted, and its first dirty offset before the pass.
+    running: Option<(SlotId, Offset)>,
+    /// When the queue is served next, if the last turn did not reach its end.
+    resume: Option<Instant>,
+}
+
+impl CleanerSchedule {
+    pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
+        Self {
+            next_round: next_round(now, cluster),
+            queue: VecDeque::new(),
+            running: None,
+            resume: None,
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.running
+            .is_none()
+            .then(|| self.resume.unwrap_or(self.next_round))
+    }
+
+    /// Notices the end of the running pass.
+    pub(super) fn end_turn(&mut self, now: Instant, partitions: &Partitions) {
+        if let Some((slot, first_dirty)) = self.running {
+            match partitions.get(slot).map(|partition| partition.log()) {
+                Some(log) if log.is_compacting() => return,
+                // The offset map may have filled up. A round that is due includes this log anyway.
+                Some(log) if log.first_dirty_offset() > first_dirty && now < self.next_round => {
+                    self.queue.push_back(slot)
+                }
+                _ => {}
+            }
+            self.running = None;
+            self.resume = Some(now.plus_millis(1));
+        }
+    }
+
+    pub(super) fn on_timeout(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        let now = env.io.now.instant;
+        if self.deadline().is_none_or(|due| now < due) {
+            return;
+        }
+        if self.resume.take().is_none() {
+            self.next_round = next_round(now, env.cluster());
+            if is_enabled(env.cluster()) {
+                let compacted = partitions.iter().filter(|(_, partition)| {
+                    partition.log().config().compact && !partition.log().is_uncreated()
+                });
+                self.queue.extend(compacted.map(|(slot, _)| slot));
+            }
+        }
+        for _ in 0..CHECKS_MAX {
+            let Some(slot) = self.queue.pop_front() else {
+                self.next_round = self.next_round.max(now.plus_millis(1));
+                return;
+            };
+            self.running = start_pass(env, partitions, slot).map(|first_dirty| (slot, first_dirty));
+            if self.running.is_some() {
+                return;
+            }
+        }
+        self.resume = Some(now.plus_millis(1));
+    }
+}
+
+/// Returns the log's first dirty offset if a pass has started.
+fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> Option<Offset> {
+    let cluster = env.cluster();
+    let layers = cluster.layers();
+    let topic = partitions.get(slot)?.name().topic.as_str();
+    let config = layers
+        .log_config(cluster.image().topic_configs(topic))
+        .ok()?;
+    // Kafka's limit per cleaner thread.
+    let bytes = layers
+        .broker_number("log.cleaner.dedupe.buffer.size")?
+        .min(i32::MAX.into());
+    let budget = MapBudget {
+        bytes: usize::try_from(bytes).unwrap_or(0),
+        load_ppm: millionths(
+            &layers
+                .broker_value("log.cleaner.io.buffer.load.factor")
+                .text?,
+        ),
+    };
+    let secret = || {
+        let mut secret = [0; 16];
+        env.rng.fill_bytes(&mut secret);
+        secret
+    };
+    partitions.with(&mut env.io, slot, |partition, log, effects| {
+        partition.compact(log, &config, budget, secret, effects);
+        partition
+            .log()
+            .is_compacting()
+            .then(|| partition.log().first_dirty_offset())
+    })?
+}
+
+fn next_round(now: Instant, cluster: &Cluster) -> Instant {
+    let backoff = cluster.layers().broker_number("log.cleaner.backoff.ms");
+    now.plus_millis(backoff.map_or(0, i64::unsigned_abs).max(BACKOFF_MS_MIN))
+}
+
+fn is_enabled(cluster: &Cluster) -> bool {
+    let layers = cluster.layers();
+    cluster.image().supports(Capability::Compaction)
+        && layers.broker_value("log.cleaner.enable").text.as_deref() != Some("false")
+        && layers.broker_number("log.cleaner.threads") != Some(0)
+}
