@@ -31,6 +31,10 @@ pub enum Audit {
     Groups,
     /// Describes the brokers, the quorum and the features.
     Cluster,
+    /// Compares the replicas of a compacted topic with a model. Needs a `log.cleaner.backoff.ms` of at most 1,500.
+    Compaction,
+    /// The same with aborted transactions, offset commits and compacted internal topics. Needs a scenario without applications.
+    CoordinatorCompaction,
 }
 
 impl Audit {
@@ -62,6 +66,8 @@ impl Audit {
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Cluster => "audit-cluster",
+            Self::Compaction => "audit-compaction",
+            Self::CoordinatorCompaction => "audit-coordinator-compaction",
         }
     }
 }
@@ -84,4 +90,6 @@ pub(crate) enum Basis {
     Log(Place),
     TimeIndex(Place),
     OffsetsTopic,
+    /// Compacted topics, which only the audit models.
+    Compacted,
 }

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|groups|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|groups|compaction|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -23,6 +23,7 @@ use std::{path::PathBuf, process::ExitCode};
 mod batch;
 mod client;
 mod cluster;
+mod compaction;
 mod driver;
 mod failover;
 mod floor;
@@ -60,6 +61,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("groups") {
         passed &= groups::run(&plan, &scratch());
+    }
+    if plan.asks_for("compaction") {
+        compaction::run(&plan, &scratch());
     }
     if plan.asks_for("replicated") {
         replicated::run(&plan, &scratch());

@@ -131,6 +131,14 @@ pub(super) fn judge_mismatch(ghost: &Ghost, mismatch: &Mismatch, verdict: &mut V
         let mut paths = (0..ghost.nodes()).flat_map(|node| &ghost.health.of(node).corrupted);
         paths.any(|path| path.starts_with(&directory) && path.ends_with(".timeindex"))
     };
+    let has_corrupt_compacted_log = |node| {
+        ghost.has_lied(node)
+            || corrupted(ghost, node).any(|path| {
+                ["audit-", OFFSETS_TOPIC]
+                    .iter()
+                    .any(|topic| path.starts_with(topic))
+            })
+    };
     match mismatch.basis {
         Basis::Log(place) | Basis::TimeIndex(place) if was_hit(place) => {
             verdict.allow("audit of a log that lost records meanwhile")
@@ -149,7 +157,12 @@ pub(super) fn judge_mismatch(ghost: &Ghost, mismatch: &Mismatch, verdict: &mut V
             mismatch.guarantee,
             format!("{}, {}", places.partition(place), mismatch.seen),
         ),
-        Basis::Nothing | Basis::OffsetsTopic => verdict.fail(mismatch.guarantee, &mismatch.seen),
+        Basis::Compacted if (0..ghost.nodes()).any(has_corrupt_compacted_log) => {
+            verdict.allow("audit of a log that lost records meanwhile")
+        }
+        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {
+            verdict.fail(mismatch.guarantee, &mismatch.seen)
+        }
     }
 }
 

@@ -60,7 +60,7 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
         );
         scenario = scenario.fault_at(at, Fault::Audit { audit, place });
     }
-    scenario
+    super::compaction::with_compaction(scenario, seed)
 }
 
 /// Other workloads bring topics of their own, and their checkers expect to read all of them.

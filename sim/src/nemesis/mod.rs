@@ -22,6 +22,7 @@ mod applications;
 mod audits;
 mod beside;
 mod cluster;
+mod compaction;
 mod recreation;
 mod transactions;
 

@@ -17,7 +17,7 @@ use crate::{
     event::StartReason,
     ids::{Epoch, Offset},
     log::{AppendBatch, LogConfig, LogEvent, LookupTarget, MapBudget, OpenHint},
-    storage::{FaultKind, FileOp},
+    storage::{FaultKind, FileId, FileOp},
     time::Timestamp,
 };
 
@@ -419,6 +419,15 @@ fn corrupt_segment_or_swap_takes_the_log_offline_with_its_files_intact() {
         let mut bytes = host.files()["00000000000000000000.log"].clone();
         bytes[70] ^= 1;
         let (mut disk, hint) = host.stop();
+        disk.perform(
+            &FileOp::Open {
+                file: FileId(u64::MAX),
+                path: dir().join(name),
+                create: true,
+            },
+            0,
+        )
+        .unwrap();
         disk.damage(&dir().join(name), Some(bytes));
         let before = disk.files(&dir());
         let mut host = Host::opened(disk, compacted(), hint);

@@ -8,6 +8,7 @@ macro_rules! message {
 }
 
 mod cluster;
+mod compaction;
 mod groups;
 mod partition;
 mod reads;
@@ -110,6 +111,7 @@ impl Auditor {
             Audit::ProducerExpiry => writes::producer_expiry(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Groups => groups::run(self).await,
+            Audit::Compaction | Audit::CoordinatorCompaction => compaction::run(self).await,
             Audit::Cluster => cluster::run(self).await,
         }
     }

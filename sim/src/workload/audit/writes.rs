@@ -22,7 +22,7 @@ use crate::{
 const YEAR_MS: i64 = 365 * 86_400_000;
 const LAST_YEAR: i64 = WALL_START_MS - YEAR_MS;
 const NO_RETENTION: (&str, &str) = ("retention.ms", "-1");
-const CODECS: [Compression; 5] = [
+pub(super) const CODECS: [Compression; 5] = [
     Compression::None,
     Compression::Gzip { level: 1 },
     Compression::Snappy,

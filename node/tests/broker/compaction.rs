@@ -1,0 +1,234 @@
+//! Compaction on real files, across kill -9.
+
+use std::{
+    path::Path,
+    thread,
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+};
+
+use seedlog_core::{
+    batch::{BatchBuilder, Compression, NewRecord, Records},
+    protocol::{
+        KafkaString,
+        messages::{self as m, txn_offset_commit_request as commit},
+    },
+};
+use seedlog_test_support::{broker::Site, raw::Connection};
+
+fn site(name: &str) -> Site {
+    let settings = "log.cleaner.backoff.ms=50\nlog.cleaner.max.compaction.lag.ms=2000\nlog.cleaner.delete.retention.ms=100\n\
+                    offsets.topic.num.partitions=1\noffsets.topic.replication.factor=1\n\
+                    transaction.state.log.num.partitions=1\ntransaction.state.log.replication.factor=1\n";
+    Site::standalone(&Path::new(env!("CARGO_TARGET_TMPDIR")).join(name), settings)
+}
+
+fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        if let Some(result) = attempt() {
+            return result;
+        }
+        assert!(Instant::now() < deadline, "timed out: {what}");
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+/// Reads until the position equals the high watermark, and returns the offsets of the data records.
+fn offsets(client: &mut Connection, topic: &str) -> Vec<i64> {
+    let mut offsets = Vec::new();
+    for batch in client.read_all(topic, 0, 0).unwrap() {
+        let is_control = batch.bytes[22] & 0x20 != 0;
+        let records = Records::open(&batch.bytes, 1 << 20).unwrap();
+        offsets.extend(
+            records
+                .iter()
+                .filter(|_| !is_control)
+                .map(|record| record.unwrap().offset),
+        );
+    }
+    offsets
+}
+
+#[test]
+fn idle_topic_is_compacted_and_a_consumer_steps_over_its_removed_tail() {
+    let site = site("compaction-idle");
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    assert_eq!(
+        client
+            .create_topic("table", 1, &[("cleanup.policy", "compact")])
+            .unwrap(),
+        0
+    );
+    client.await_topic("table");
+    let timestamp = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_millis() as i64;
+    for (key, value, error) in [
+        (Some("a"), Some("1"), 0),
+        (Some("a"), Some("2"), 0),
+        (None, Some("3"), 87),
+        (Some("b"), Some("4"), 0),
+        (Some("b"), None, 0),
+    ] {
+        let mut builder = BatchBuilder::new(Compression::Snappy);
+        let (key, value) = (key.map(str::as_bytes), value.map(str::as_bytes));
+        builder
+            .append(&NewRecord {
+                timestamp,
+                key,
+                value,
+                headers: &[],
+            })
+            .unwrap();
+        assert_eq!(
+            client
+                .produce("table", -1, &[(0, builder.build().unwrap().to_vec())])
+                .unwrap()[0]
+                .error,
+            error
+        );
+    }
+    until("compaction", || {
+        (offsets(&mut client, "table") == [1]).then_some(())
+    });
+    broker.kill();
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    client.await_topic("table");
+    until("compaction", || {
+        (offsets(&mut client, "table") == [1]).then_some(())
+    });
+    assert_eq!(
+        client
+            .read_all("table", 0, 2)
+            .unwrap()
+            .last()
+            .unwrap()
+            .next_offset(),
+        4
+    );
+}
+
+fn name() -> KafkaString {
+    "app".to_owned().into()
+}
+
+fn commit_in_transaction(
+    client: &mut Connection,
+    producer_id: i64,
+    producer_epoch: i16,
+    partition_index: i32,
+    committed_offset: i64,
+) {
+    let add = m::AddOffsetsToTxnRequestData {
+        transactional_id: name(),
+        producer_id,
+        producer_epoch,
+        group_id: name(),
+        ..Default::default()
+    };
+    until("AddOffsetsToTxn", || {
+        (client.call(3, &add).unwrap().error_code == 0).then_some(())
+    });
+    let partitions = vec![commit::TxnOffsetCommitRequestPartition {
+        partition_index,
+        committed_offset,
+        ..Default::default()
+    }];
+    let topics = vec![commit::TxnOffsetCommitRequestTopic {
+        name: name(),
+        partitions,
+        ..Default::default()
+    }];
+    let request = m::TxnOffsetCommitRequestData {
+        transactional_id: name(),
+        group_id: name(),
+        producer_id,
+        producer_epoch,
+        topics,
+        ..Default::default()
+    };
+    until("TxnOffsetCommit", || {
+        (client.call(3, &request).unwrap().topics[0].partitions[0].error_code == 0).then_some(())
+    });
+    let end = m::EndTxnRequestData {
+        transactional_id: name(),
+        producer_id,
+        producer_epoch,
+        committed: true,
+        ..Default::default()
+    };
+    assert_eq!(client.call(3, &end).unwrap().error_code, 0);
+}
+
+#[test]
+fn transactional_offset_committed_once_survives_compaction_of_the_internal_topics() {
+    let site = site("compaction-offsets");
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    assert_eq!(client.create_topic("app", 2, &[]).unwrap(), 0);
+    for key_type in [0, 1] {
+        let find = m::FindCoordinatorRequestData {
+            key: name(),
+            key_type,
+            ..Default::default()
+        };
+        until("FindCoordinator", || {
+            (client.call(3, &find).unwrap().error_code == 0).then_some(())
+        });
+    }
+    let init = m::InitProducerIdRequestData {
+        transactional_id: Some(name()),
+        transaction_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let init = |client: &mut Connection| {
+        until("InitProducerId", || {
+            client
+                .call(2, &init)
+                .ok()
+                .filter(|granted| granted.error_code == 0)
+        })
+    };
+    let producer = init(&mut client);
+    for offset in 1..=20 {
+        commit_in_transaction(
+            &mut client,
+            producer.producer_id,
+            producer.producer_epoch,
+            i32::from(offset > 1),
+            offset,
+        );
+    }
+    until("compaction", || {
+        // The first transaction and the producer's last five batches keep their markers.
+        let batches = client.read_all("__consumer_offsets", 0, 0).unwrap().len();
+        let records = ["__consumer_offsets", "__transaction_state"]
+            .map(|topic| offsets(&mut client, topic).len());
+        (batches <= 12 && records == [2, 1]).then_some(())
+    });
+    broker.kill();
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    let fetch = m::OffsetFetchRequestData {
+        group_id: name(),
+        topics: None,
+        require_stable: true,
+        ..Default::default()
+    };
+    let fetched = until("OffsetFetch", || {
+        client
+            .call(7, &fetch)
+            .ok()
+            .filter(|fetched| fetched.error_code == 0)
+    });
+    let committed: Vec<i64> = fetched.topics[0]
+        .partitions
+        .iter()
+        .map(|partition| partition.committed_offset)
+        .collect();
+    assert_eq!(committed, [1, 20]);
+    assert_eq!(init(&mut client).producer_id, producer.producer_id);
+}
