@@ -11,7 +11,7 @@ use seedlog_sim::{
     scenario::Scenario,
 };
 
-use crate::{drill, seeds, swarm::Family};
+use crate::{drill, seeds, shell, swarm::Family};
 
 /// A run of a swarm whose plan may be another than the one its seed draws.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -76,10 +76,17 @@ impl Capsule {
         }
     }
 
-    /// Runs it.
+    /// Runs it. If it differs from what its seed draws, the replay command carries the whole capsule.
     #[must_use]
     pub fn run(&self, watch: &Watch) -> Report {
-        self.scenario().run_watched(self.seed, &today(), watch)
+        let report = self.scenario().run_watched(self.seed, &today(), watch);
+        if self.lasting_ms.is_none() && self.plan == Self::of(self.family, self.seed, self.bug).plan
+        {
+            return drill::with_seed_commands(report, self.family, self.bug);
+        }
+        let lines: Vec<_> = self.to_string().lines().map(shell::quoted).collect();
+        let repro = drill::repro_command("/dev/stdin", self.family, self.bug);
+        report.replayed_by(format!("printf '%s\\n' {} | {repro}", lines.join(" ")))
     }
 
     /// Reads a capsule.
@@ -117,11 +124,26 @@ impl Capsule {
                 _ => {}
             }
         }
-        if has_seed {
-            Ok(capsule)
-        } else {
-            Err(CapsuleError::NoSeed)
+        if !has_seed {
+            return Err(CapsuleError::NoSeed);
         }
+        let parts: Vec<_> = capsule
+            .scenario()
+            .parts()
+            .into_iter()
+            .map(|(part, _)| part)
+            .collect();
+        for fault in &capsule.plan.faults {
+            if let Fault::Limit { part, .. } = &fault.what
+                && !parts.contains(part)
+            {
+                let known = parts.join(", ");
+                return Err(CapsuleError::Value(format!(
+                    "limit on {part:?}; the scenario has {known}"
+                )));
+            }
+        }
+        Ok(capsule)
     }
 }
 

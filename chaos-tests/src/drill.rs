@@ -8,7 +8,7 @@ use std::{
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{broker::today, report::Report};
 
-use crate::{seeds, swarm::Family, sweep};
+use crate::{seeds, shell, swarm::Family, sweep};
 
 /// A planted bug and what is known of it.
 #[derive(Clone, Copy, Debug)]
@@ -200,8 +200,15 @@ pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
     let planted = bug.map_or(PlantedSet::NONE, PlantedSet::only);
     let scenario = family.scenario(seed, planted);
     let report = scenario.run_watched(seed, &today(), &seeds::watch());
+    with_seed_commands(report, family, bug)
+}
+
+/// Sets the commands of a run that is exactly as its seed draws it. Without a bug, the swarm test replays it.
+pub(crate) fn with_seed_commands(report: Report, family: Family, bug: Option<Planted>) -> Report {
+    let seed = format!("{:#x}", report.seed);
+    let report = report.explained_by(explain_command(&seed, family, bug));
     match bug {
-        Some(_) => report.replayed_by(repro_command(&format!("{seed:#x}"), family, bug)),
+        Some(_) => report.replayed_by(repro_command(&seed, family, bug)),
         None => report,
     }
 }
@@ -209,23 +216,13 @@ pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
 /// Returns the shell command that replays a seed or a capsule file.
 #[must_use]
 pub fn repro_command(what: &str, family: Family, bug: Option<Planted>) -> String {
-    let is_plain = what
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "/._-".contains(c));
-    let what = if is_plain {
-        what.to_owned()
-    } else {
-        format!("'{}'", what.replace('\'', r"'\''"))
-    };
-    let cluster = if family == Family::Cluster {
-        " --cluster"
-    } else {
-        ""
-    };
-    let planted = bug
-        .map(|bug| format!(" --planted {}", bug.id()))
-        .unwrap_or_default();
-    format!("cargo run -p seedlog-chaos-tests -- repro {what}{cluster}{planted}")
+    shell::command("repro", what, family, bug)
+}
+
+/// Returns the shell command that explains a seed or a capsule file.
+#[must_use]
+pub fn explain_command(what: &str, family: Family, bug: Option<Planted>) -> String {
+    shell::command("explain", what, family, bug)
 }
 
 impl Drill {
@@ -334,8 +331,10 @@ impl fmt::Display for Survey {
     }
 }
 
-/// Finds a bug by its catalogue id.
+/// Finds a bug by its catalogue id or its name.
 #[must_use]
 pub fn bug(id: &str) -> Option<Planted> {
-    Planted::ALL.into_iter().find(|bug| bug.id() == id)
+    Planted::ALL
+        .into_iter()
+        .find(|bug| bug.id().eq_ignore_ascii_case(id) || bug.name() == id)
 }

@@ -6,7 +6,9 @@
 pub mod capsule;
 mod coverage;
 pub mod drill;
+pub mod regression;
 pub mod seeds;
+mod shell;
 pub mod shrink;
 pub mod swarm;
 pub mod sweep;

@@ -1,5 +1,7 @@
 //! The `chaos` command: hunt for failures, replay, shrink and explain them, and drill with planted bugs.
 
+mod investigate;
+
 use std::{
     cell::Cell,
     collections::BTreeMap,
@@ -16,12 +18,11 @@ use seedlog_chaos_tests::{
     capsule::{Capsule, fingerprint},
     drill::{self, DRILLS, Search},
     seeds,
-    shrink::shrink,
     swarm::Family,
     sweep::{self, BUSY, Busy, Sweep},
 };
 use seedlog_core::planted::Planted;
-use seedlog_sim::{report::Report, run::Watch};
+use seedlog_sim::report::Report;
 
 #[derive(Debug, Parser)]
 #[command(
@@ -43,34 +44,13 @@ enum Command {
     /// occurred. A run is idle below 60 simulated seconds, 500 acknowledged writes or 10 effective faults.
     Sweep(SweepArguments),
     /// Replay a seed or a capsule (a saved seed and fault plan) and print its report.
-    Repro {
-        /// A seed (decimal or 0x hexadecimal) or the path of a capsule file.
-        #[arg(value_name = "SEED_OR_FILE")]
-        what: String,
-        /// Enable a planted bug by its id, such as B33.
-        #[arg(long)]
-        planted: Option<String>,
-        /// Simulate three or five brokers instead of one; a capsule records this itself.
-        #[arg(long)]
-        cluster: bool,
-    },
-    /// Minimise the fault plan of a failing capsule and write it to FILE.min.
-    Shrink {
-        /// Path of the capsule file.
-        file: PathBuf,
-    },
-    /// Print the event trace and the faults of a seed or a capsule.
-    Explain {
-        /// A seed (decimal or 0x hexadecimal) or the path of a capsule file.
-        #[arg(value_name = "SEED_OR_FILE")]
-        what: String,
-        /// Number of trace lines to print, counted from the end.
-        #[arg(long, default_value_t = 1_000)]
-        lines: usize,
-        /// Simulate three or five brokers instead of one; a capsule records this itself.
-        #[arg(long)]
-        cluster: bool,
-    },
+    Repro(investigate::Run),
+    /// Minimise the faults, duration, clients and topics of a failing run, and write its capsule to FILE.min.
+    Shrink(investigate::Shrink),
+    /// Print the faults and events that led to a failure.
+    Explain(investigate::Explain),
+    /// List the planted bugs.
+    Bugs,
     /// Enable each planted bug in turn and verify that the checkers detect it.
     Drill(DrillArguments),
 }
@@ -92,7 +72,7 @@ struct Hunt {
     /// Continue after a failure.
     #[arg(long)]
     keep_going: bool,
-    /// Enable a planted bug by its id, such as B33.
+    /// Enable a planted bug by name or id; `chaos bugs` lists them.
     #[arg(long)]
     planted: Option<String>,
     /// Directory for the capsules of failed runs.
@@ -127,7 +107,7 @@ struct DrillArguments {
     /// Test the bugs that need three or five brokers.
     #[arg(long)]
     cluster: bool,
-    /// Test only this bug, such as B33; can be repeated.
+    /// Test only this bug, by name or id; can be repeated.
     #[arg(long)]
     bug: Vec<String>,
     /// Maximum number of seeds per bug.
@@ -147,17 +127,10 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
         Command::Hunt(hunt) => run_hunt(&hunt),
         Command::Sweep(arguments) => run_sweep(&arguments),
-        Command::Repro {
-            what,
-            planted,
-            cluster,
-        } => repro(family(cluster), &what, planted.as_deref()),
-        Command::Shrink { file } => run_shrink(&file),
-        Command::Explain {
-            what,
-            lines,
-            cluster,
-        } => explain(family(cluster), &what, lines),
+        Command::Repro(run) => investigate::repro(&run),
+        Command::Shrink(arguments) => investigate::shrink(&arguments),
+        Command::Explain(arguments) => investigate::explain(&arguments),
+        Command::Bugs => list_bugs(),
         Command::Drill(arguments) => run_drill(&arguments),
     };
     match outcome {
@@ -183,8 +156,30 @@ fn cores(jobs: Option<usize>) -> usize {
 }
 
 fn planted(id: Option<&str>) -> Result<Option<Planted>, String> {
-    id.map(|id| drill::bug(id).ok_or_else(|| format!("no planted bug is named {id}")))
-        .transpose()
+    id.map(bug).transpose()
+}
+
+fn bug(name: &str) -> Result<Planted, String> {
+    drill::bug(name).ok_or_else(|| {
+        format!(
+            "no planted bug is named {}; `chaos bugs` lists them",
+            name.escape_debug()
+        )
+    })
+}
+
+fn list_bugs() -> Outcome {
+    let row = |id: &str, name: &str, swarm: &str, description: &str| {
+        format!("{id:<5} {name:<27} {swarm:<8} {description}\n")
+    };
+    let mut table = row("ID", "NAME", "SWARM", "DESCRIPTION");
+    for bug in Planted::ALL {
+        let drill = DRILLS.iter().find(|drill| drill.bug == bug);
+        let swarm = drill.map_or("-", |drill| drill.family.name());
+        table += &row(bug.id(), bug.name(), swarm, bug.description());
+    }
+    print!("{table}");
+    Ok(true)
 }
 
 fn run_hunt(hunt: &Hunt) -> Outcome {
@@ -300,68 +295,6 @@ impl Job<'_> {
     }
 }
 
-fn load(file: &Path) -> Result<Capsule, Box<dyn Error>> {
-    let text = fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    Ok(Capsule::from_text(&text)?)
-}
-
-fn find(family: Family, what: &str) -> Result<Capsule, Box<dyn Error>> {
-    match seeds::parse(what) {
-        Some(seed) => Ok(Capsule::of(family, seed, None)),
-        None => load(Path::new(what)),
-    }
-}
-
-/// The swarm test replays only a bare seed; anything else gets a `repro` command as its replay line.
-fn run_capsule(capsule: &Capsule, what: &str, watch: &Watch) -> Report {
-    let report = capsule.run(watch);
-    if capsule.bug.is_none() && seeds::parse(what).is_some() {
-        return report;
-    }
-    report.replayed_by(drill::repro_command(what, capsule.family, capsule.bug))
-}
-
-fn repro(family: Family, what: &str, bug: Option<&str>) -> Outcome {
-    let bug = planted(bug)?;
-    let mut capsule = find(family, what)?;
-    capsule.bug = bug.or(capsule.bug);
-    let report = run_capsule(&capsule, what, &seeds::watch());
-    println!("{report}");
-    Ok(report.is_ok())
-}
-
-fn run_shrink(file: &Path) -> Outcome {
-    let capsule = load(file)?;
-    let Some(shrunk) = shrink(&capsule) else {
-        println!("it does not fail");
-        return Ok(false);
-    };
-    let mut path = file.as_os_str().to_owned();
-    path.push(".min");
-    fs::write(&path, shrunk.capsule.to_string())?;
-    let command = drill::repro_command(&path.to_string_lossy(), capsule.family, capsule.bug);
-    println!("{}", shrunk.report.replayed_by(command));
-    println!(
-        "{} faults of {} left after {} runs: {}",
-        shrunk.capsule.plan.faults.len(),
-        capsule.plan.faults.len(),
-        shrunk.runs,
-        Path::new(&path).display()
-    );
-    Ok(true)
-}
-
-fn explain(family: Family, what: &str, lines: usize) -> Outcome {
-    let watch = Watch {
-        trace_lines: lines,
-        shown_lines: lines,
-        always_shown: true,
-        ..Watch::default()
-    };
-    println!("{}", run_capsule(&find(family, what)?, what, &watch));
-    Ok(true)
-}
-
 fn run_drill(arguments: &DrillArguments) -> Outcome {
     let family = family(arguments.cluster);
     let search = Search {
@@ -372,7 +305,7 @@ fn run_drill(arguments: &DrillArguments) -> Outcome {
     let wanted: Vec<Planted> = arguments
         .bug
         .iter()
-        .map(|id| drill::bug(id).ok_or_else(|| format!("no planted bug is named {id}")))
+        .map(|id| bug(id))
         .collect::<Result<_, _>>()?;
     let drills = DRILLS.iter().filter(|drill| {
         drill.family == family && (wanted.is_empty() || wanted.contains(&drill.bug))

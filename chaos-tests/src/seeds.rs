@@ -8,6 +8,8 @@ pub const SEED: &str = "SEEDLOG_SEED";
 pub const SEEDS: &str = "SEEDLOG_SEEDS";
 /// Shows so many lines of the trace, also of a run that passes.
 pub const LINES: &str = "SEEDLOG_LINES";
+/// Writes the timeline of the last run to this file.
+pub const HTML: &str = "SEEDLOG_HTML";
 
 /// Returns the seeds of a test: `default` of them unless the environment says otherwise.
 ///
@@ -32,7 +34,7 @@ fn read(name: &str) -> Option<u64> {
 /// Returns how a run is watched, as the environment says.
 #[must_use]
 pub fn watch() -> Watch {
-    let mut watch = Watch::default();
+    let mut watch = std::env::var_os(HTML).map_or_else(Watch::default, |_| Watch::timeline());
     if let Some(lines) = read(LINES) {
         let lines = usize::try_from(lines).unwrap_or(usize::MAX);
         watch.trace_lines = watch.trace_lines.max(lines);
@@ -58,15 +60,24 @@ pub fn parse(text: &str) -> Option<u64> {
 ///
 /// Panics with the report of the first run that fails.
 pub fn check(default: u64, scenario: &Scenario) -> Vec<Report> {
-    let run = |seed| {
-        let report = scenario.run_watched(seed, &today(), &watch());
-        report.assert_ok();
-        if !report.trace.is_empty() {
-            println!("{report}");
-        }
-        report
-    };
+    let run = |seed| conclude(scenario.run_watched(seed, &today(), &watch()));
     seeds(default).into_iter().map(run).collect()
+}
+
+/// Writes the output that the environment requests, and panics if the run failed.
+pub(crate) fn conclude(report: Report) -> Report {
+    if let Some(file) = std::env::var_os(HTML)
+        && let Some(page) = report.html()
+    {
+        std::fs::write(&file, page).unwrap_or_else(|error| panic!("{HTML}={file:?}: {error}"));
+    }
+    let explain = format!("{HTML}=\"$PWD/timeline.html\" {}", report.replay());
+    let report = report.explained_by(explain);
+    report.assert_ok();
+    if !report.trace.is_empty() {
+        println!("{report}");
+    }
+    report
 }
 
 /// Counts over reports how often a fault of a kind took effect.

@@ -1,8 +1,15 @@
-//! Shrinking: fewer faults and a shorter run that still fail in the same way.
+//! Shrinking: fewer faults, clients and topics, and a shorter run, that still fail in the same way.
 
-use seedlog_sim::{plan::PlannedFault, report::Report, run::Watch};
+use seedlog_sim::{
+    plan::{Fault, PlannedFault, Trigger},
+    report::Report,
+    run::Watch,
+};
 
 use crate::capsule::{Capsule, failed_after, fingerprint};
+
+/// One reduction can enable another, but later rounds rarely gain much.
+const MAX_ROUNDS: usize = 3;
 
 /// What shrinking did.
 #[derive(Clone, Debug)]
@@ -15,80 +22,191 @@ pub struct Shrunk {
     pub runs: u64,
 }
 
-/// Makes a failing run smaller: delta debugging over its faults, then over its length. Only the same failure counts.
+/// Reduces the faults, duration, clients and topics of a failing run. Only the same failure counts.
 ///
 /// `None` if the capsule does not fail.
 #[must_use]
 pub fn shrink(capsule: &Capsule) -> Option<Shrunk> {
-    let watch = Watch {
-        trace_lines: 0,
-        ..Watch::default()
-    };
-    let report = capsule.run(&watch);
-    let wanted = fingerprint(&report)?;
+    let report = run(capsule);
+    let fails = Some(fingerprint(&report)?);
     let mut best = Shrunk {
-        capsule: capsule.clone(),
+        capsule: Capsule {
+            fails,
+            ..capsule.clone()
+        },
         report,
         runs: 1,
     };
-    best.capsule.fails = Some(wanted.clone());
-    let mut fails = |candidate: &Capsule, best: &mut Shrunk| {
-        best.runs += 1;
-        let report = candidate.run(&watch);
-        let same = fingerprint(&report).as_ref() == Some(&wanted);
-        if same {
-            best.capsule = candidate.clone();
-            best.report = report;
+    for _ in 0..MAX_ROUNDS {
+        let before = best.capsule.clone();
+        best.shorten();
+        best.remove_faults();
+        best.reduce_parts();
+        best.close_gaps();
+        if best.capsule == before {
+            break;
         }
-        same
-    };
-    shorten(&mut best, &mut fails);
-    fewer(&mut best, &mut fails);
-    shorten(&mut best, &mut fails);
+    }
+    best.shorten();
     best.report = best.capsule.run(&Watch::default());
     Some(best)
 }
 
-/// Ends the safety phase soon after the failure, or sooner still.
-fn shorten(best: &mut Shrunk, fails: &mut impl FnMut(&Capsule, &mut Shrunk) -> bool) {
-    let Some(after) = failed_after(&best.report) else {
-        return;
-    };
-    let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
-    for millis in [after / 4, after / 2, after, after + 1_000] {
-        let shorter = best.capsule.lasting_ms.is_none_or(|now| millis < now);
-        if !shorter {
-            continue;
-        }
-        let candidate = Capsule {
-            lasting_ms: Some(millis),
-            ..best.capsule.clone()
-        };
-        if fails(&candidate, best) {
-            return;
-        }
-    }
+fn run(capsule: &Capsule) -> Report {
+    capsule.run(&Watch {
+        trace_lines: 0,
+        ..Watch::default()
+    })
 }
 
-/// Delta debugging: leaves out ever smaller parts of the plan for as long as it still fails.
-fn fewer(best: &mut Shrunk, fails: &mut impl FnMut(&Capsule, &mut Shrunk) -> bool) {
-    let mut part = best.capsule.plan.faults.len().div_ceil(2);
-    while part > 0 {
-        let mut at = 0;
-        while at < best.capsule.plan.faults.len() {
-            let mut candidate = best.capsule.clone();
-            candidate.plan.faults = without(&best.capsule.plan.faults, at, part);
-            if !fails(&candidate, best) {
-                at += part;
+impl Shrunk {
+    /// Keeps an edit if the run still fails in the same way.
+    fn attempt(&mut self, edit: impl FnOnce(&mut Capsule)) -> bool {
+        let mut candidate = self.capsule.clone();
+        edit(&mut candidate);
+        // Removing a fault can remove the workload that a limit names.
+        let parts = candidate.scenario().parts();
+        candidate.plan.faults.retain(|fault| {
+            limit(fault).is_none_or(|(name, _)| parts.iter().any(|(part, _)| part == name))
+        });
+        self.runs += 1;
+        let report = run(&candidate);
+        let is_same = fingerprint(&report) == self.capsule.fails;
+        if is_same {
+            (self.capsule, self.report) = (candidate, report);
+        }
+        is_same
+    }
+
+    /// Ends the safety phase soon after the failure, or sooner still.
+    fn shorten(&mut self) {
+        let after = failed_after(&self.report).expect("the best run fails");
+        let after = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
+        let length = after.min(self.capsule.lasting_ms.unwrap_or(after));
+        let overtime = self.size("overtime-ms");
+        for millis in [length / 4, length / 2, after, after + 1_000] {
+            let edit = |capsule: &mut Capsule| {
+                capsule.lasting_ms = Some(millis);
+                // Otherwise clients and faults go on until enough writes are acknowledged.
+                if overtime > 0 {
+                    set_limit(capsule, "overtime-ms", 0);
+                }
+            };
+            if self
+                .capsule
+                .lasting_ms
+                .is_none_or(|now| millis < now || overtime > 0)
+                && self.attempt(edit)
+            {
+                return;
             }
         }
-        part = if part == 1 { 0 } else { part.div_ceil(2) };
+    }
+
+    /// Delta debugging: removes ever smaller ranges of the faults.
+    fn remove_faults(&mut self) {
+        let count = |capsule: &Capsule| {
+            capsule
+                .plan
+                .faults
+                .iter()
+                .filter(|fault| limit(fault).is_none())
+                .count()
+        };
+        self.capsule
+            .plan
+            .faults
+            .sort_by_key(|fault| limit(fault).is_some());
+        let mut width = count(&self.capsule);
+        while width > 0 {
+            let mut at = 0;
+            while at < count(&self.capsule) {
+                let range = at..count(&self.capsule).min(at + width);
+                if !self.attempt(|capsule| drop(capsule.plan.faults.drain(range))) {
+                    at += width;
+                }
+            }
+            width = if width == 1 {
+                0
+            } else {
+                width.min(count(&self.capsule)).div_ceil(2)
+            };
+        }
+    }
+
+    fn size(&self, name: &str) -> usize {
+        let parts = self.capsule.scenario().parts();
+        let limits = self.capsule.plan.faults.iter().filter_map(limit);
+        let sizes = parts
+            .iter()
+            .map(|(part, size)| (part.as_str(), *size))
+            .chain(limits);
+        sizes
+            .filter(|(part, _)| *part == name)
+            .map(|(_, size)| size)
+            .min()
+            .unwrap_or(0)
+    }
+
+    /// Removes clients, topics and partitions.
+    fn reduce_parts(&mut self) {
+        for (part, _) in self.capsule.scenario().parts() {
+            let size = self.size(&part);
+            let mut sizes = vec![0, 1, size.div_ceil(2)];
+            sizes.dedup();
+            for to in sizes {
+                if to < size && self.attempt(|capsule| set_limit(capsule, &part, to)) {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Moves timed faults earlier by shortening the gaps between them.
+    fn close_gaps(&mut self) {
+        let mut times = vec![0];
+        for fault in &self.capsule.plan.faults {
+            if let Trigger::At(at) = fault.when {
+                times.push(at);
+            }
+        }
+        times.sort_unstable();
+        for pair in times.windows(2).rev() {
+            let gap = pair[1] - pair[0];
+            for by in [gap - gap / 8, gap / 2] {
+                if gap >= 500 && self.attempt(|capsule| advance(capsule, pair[1], by)) {
+                    break;
+                }
+            }
+        }
     }
 }
 
-fn without(faults: &[PlannedFault], at: usize, count: usize) -> Vec<PlannedFault> {
-    let left = faults.iter().take(at);
-    left.chain(faults.iter().skip(at + count))
-        .cloned()
-        .collect()
+fn limit(fault: &PlannedFault) -> Option<(&str, usize)> {
+    match &fault.what {
+        Fault::Limit { part, to } => Some((part, *to)),
+        _ => None,
+    }
+}
+
+fn set_limit(capsule: &mut Capsule, part: &str, to: usize) {
+    let faults = &mut capsule.plan.faults;
+    faults.retain(|fault| limit(fault).is_none_or(|(name, _)| name != part));
+    faults.push(PlannedFault {
+        when: Trigger::At(0),
+        what: Fault::Limit {
+            part: part.to_owned(),
+            to,
+        },
+    });
+}
+
+fn advance(capsule: &mut Capsule, from_ms: u64, by_ms: u64) {
+    for fault in &mut capsule.plan.faults {
+        if let Trigger::At(at) = &mut fault.when
+            && *at >= from_ms
+        {
+            *at -= by_ms;
+        }
+    }
 }

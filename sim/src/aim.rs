@@ -49,6 +49,7 @@ impl Fault {
                 }
             }
             Self::PowerLossAll { .. }
+            | Self::Limit { .. }
             | Self::Aimed { .. }
             | Self::Ordered { .. }
             | Self::Recreate { .. }

@@ -75,6 +75,7 @@ impl Budget {
             | Fault::Member { .. }
             | Fault::AtStep(..)
             | Fault::Audit { .. }
+            | Fault::Limit { .. }
             | Fault::Lull { .. } => true,
         }
     }

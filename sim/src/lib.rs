@@ -58,6 +58,7 @@ pub mod scenario;
 #[cfg(test)]
 mod tests;
 pub mod time;
+mod timeline;
 #[cfg(test)]
 mod toy;
 pub mod trace;

@@ -183,6 +183,13 @@ pub enum Fault {
         /// The index of the partition that it uses, if any, modulo their number.
         place: usize,
     },
+    /// Reduces the scenario before the run starts, whatever the trigger. Shrinking adds these.
+    Limit {
+        /// One of [`Scenario::parts`](crate::scenario::Scenario::parts).
+        part: String,
+        /// Its maximum size.
+        to: usize,
+    },
 }
 
 /// The kind of [`Fault::Recreate`].
@@ -356,6 +363,7 @@ impl Fault {
             Self::Cut { cut, .. } if cut.listener.is_some() => "control-cut",
             Self::Cut { .. } => "cut",
             Self::Jam { .. } => "jam",
+            Self::Limit { .. } => "limit",
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
@@ -372,6 +380,7 @@ impl Fault {
             Self::PowerLossAll { .. }
             | Self::Cut { .. }
             | Self::Jam { .. }
+            | Self::Limit { .. }
             | Self::Aimed { .. }
             | Self::Ordered { .. }
             | Self::Recreate { .. }

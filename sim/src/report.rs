@@ -1,8 +1,13 @@
-//! The report of a run: what failed, what was promised and seen, what went on, and the line that replays it.
+//! The report of a run: the verdict, the relevant faults and the command that replays it.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use crate::{checker::Findings, cluster::Tally, plan::Plan};
+use crate::{
+    checker::Findings,
+    cluster::Tally,
+    plan::Plan,
+    timeline::{Names, Timeline},
+};
 
 /// What idempotent producers and group members count in [`Report::activity`]. A sweep must see each.
 pub const ACTIVITIES: &[&str] = &[
@@ -25,12 +30,21 @@ pub const ACTIVITIES: &[&str] = &[
     "shipped-commit",
 ];
 
-/// What a run gave.
+/// One event can fail many checkers; the one-screen report shows this many.
+const FINDINGS_SHOWN: usize = 2;
+
+/// The result of a run. `{}` prints one screen, verdict first; `{:#}` adds the events that led to the failure.
 #[derive(Clone, Debug)]
 pub struct Report {
     pub(crate) test: (String, String),
     /// Replaces the test in the replay line.
     pub(crate) command: Option<String>,
+    pub(crate) explain_command: Option<String>,
+    /// The scenario in one line.
+    pub(crate) scenario: String,
+    pub(crate) names: Names,
+    pub(crate) timeline: Option<Timeline>,
+    pub(crate) prints_trace: bool,
     /// The seed.
     pub seed: u64,
     /// The fault plan; with it the run can be replayed, or edited, without the seed that drew it.
@@ -49,7 +63,7 @@ pub struct Report {
     pub digest: u64,
     /// The last lines of the trace, if the run failed.
     pub trace: String,
-    /// The faults among them.
+    /// The faults that were injected, if the run failed.
     pub fault_lane: String,
     /// The digests after each event, if they were kept.
     pub journal: Option<Vec<u64>>,
@@ -86,6 +100,19 @@ impl Report {
         self
     }
 
+    /// Sets the command that a failure suggests for its timeline.
+    #[must_use]
+    pub fn explained_by(mut self, command: String) -> Self {
+        self.explain_command = Some(command);
+        self
+    }
+
+    /// Renders a run made with [`Watch::timeline`](crate::run::Watch::timeline) as a self-contained page; `None` if it has no trace.
+    #[must_use]
+    pub fn html(&self) -> Option<String> {
+        self.timeline.as_ref().map(|timeline| timeline.page(self))
+    }
+
     /// Returns the command that replays the run.
     #[must_use]
     pub fn replay(&self) -> String {
@@ -109,16 +136,43 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.is_ok() || !self.trace.is_empty() {
+        let prints_trace = self.prints_trace && !self.trace.is_empty();
+        let is_full = f.alternate() || prints_trace;
+        let mut failed = self.findings.failed.iter();
+        for finding in failed
+            .by_ref()
+            .take(if is_full { usize::MAX } else { FINDINGS_SHOWN })
+        {
+            let (checker, at, step) = (finding.checker, finding.at.to_string(), finding.step);
+            writeln!(f, "FAILED {checker} at {} (event {step})", at.trim_start())?;
+            writeln!(
+                f,
+                "  guarantee: {}",
+                self.names.translate(&finding.promised)
+            )?;
+            writeln!(f, "  observed:  {}", self.names.translate(&finding.seen))?;
+        }
+        if let more @ 1.. = failed.len() {
+            writeln!(f, "further findings: {more}")?;
+        }
+        if self.is_ok() && f.alternate() {
+            writeln!(f, "PASSED")?;
+        }
+        writeln!(f, "scenario: {}", self.scenario)?;
+        match &self.timeline {
+            Some(timeline) if f.alternate() => timeline.write_causes(f)?,
+            Some(timeline) if !self.is_ok() => timeline.write_faults(f)?,
+            _ => {}
+        }
+        if prints_trace {
             writeln!(f, "\n---- what went on ----\n{}", self.trace)?;
             writeln!(f, "\n---- faults ----\n{}", self.fault_lane)?;
             writeln!(f, "\n---- fault plan ----\n{}", self.plan.to_text())?;
         }
-        for finding in &self.findings.failed {
-            writeln!(f, "FAILED {finding}")?;
-        }
-        for (what, count) in &self.findings.allowed {
-            writeln!(f, "allowed: {what} ({count} times)")?;
+        if self.is_ok() || is_full {
+            for (what, count) in &self.findings.allowed {
+                writeln!(f, "allowed: {what} ({count} times)")?;
+            }
         }
         writeln!(
             f,
@@ -129,6 +183,12 @@ impl fmt::Display for Report {
             self.tally.effective_faults(),
             self.digest
         )?;
+        if let Some(command) = &self.explain_command
+            && !self.is_ok()
+            && !f.alternate()
+        {
+            writeln!(f, "explain: {command}")?;
+        }
         write!(f, "replay: {}", self.replay())
     }
 }

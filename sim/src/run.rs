@@ -15,6 +15,7 @@ use crate::{
     report::Report,
     scenario::{Producers, Scenario},
     time::SimTime,
+    timeline::{Names, Timeline},
     trace::Trace,
     workload::{
         Drain, IdempotentProducer, Member, Operator, Producer, ProducerProfile, Reader,
@@ -52,8 +53,22 @@ impl Default for Watch {
     }
 }
 
+impl Watch {
+    /// Records the whole run, with the state of every replica, for [`Report::html`].
+    #[must_use]
+    pub fn timeline() -> Self {
+        Self {
+            trace_lines: usize::MAX,
+            shown_lines: 0,
+            always_shown: true,
+            ..Self::default()
+        }
+    }
+}
+
 /// Runs a scenario.
 pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Report {
+    let (plan, scenario) = (scenario.plan.clone(), &scenario.limited());
     let streams = Scenario::streams(seed);
     let mut cluster = build(scenario, streams, release, watch);
     let targets = scenario.targets();
@@ -95,7 +110,8 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
     if ready && extra.failed.is_empty() {
         audit(&mut cluster, scenario);
     }
-    close(scenario, seed, cluster, extra, watch)
+    let report = close(scenario, (seed, release), cluster, extra, watch);
+    Report { plan, ..report }
 }
 
 /// Repeats each kind of audit in the plan. It follows the judgement, because an audit may delete records.
@@ -373,7 +389,7 @@ fn drain(
 
 fn close(
     scenario: &Scenario,
-    seed: u64,
+    (seed, release): (u64, &Release),
     mut cluster: Cluster,
     extra: Findings,
     watch: &Watch,
@@ -386,15 +402,27 @@ fn close(
     for finding in &findings.failed {
         digest.bytes(finding.to_string().as_bytes());
     }
-    let (trace, fault_lane) = if findings.failed.is_empty() && !watch.always_shown {
-        (String::new(), String::new())
-    } else {
-        let trace = cluster.trace();
-        (trace.render(watch.shown_lines), trace.faults())
-    };
+    let names = Names::new(&scenario.seats(release), cluster.jury().ghost().places());
+    let shown = (watch.always_shown || !findings.failed.is_empty()).then(|| cluster.trace());
+    let (trace, fault_lane) = shown
+        .map(|trace| {
+            (
+                trace.render_with(watch.shown_lines, &names),
+                trace.faults_with(&names),
+            )
+        })
+        .unwrap_or_default();
+    let timeline = shown
+        .filter(|_| watch.trace_lines > 0)
+        .map(|trace| Timeline::new(trace, &names, findings.failed.first()));
     Report {
         test: scenario.test.clone(),
         command: None,
+        explain_command: None,
+        scenario: scenario.summary(seed),
+        names,
+        timeline,
+        prints_trace: watch.always_shown || watch.shown_lines != Watch::default().shown_lines,
         seed,
         plan: scenario.plan.clone(),
         tally: cluster.tally(),

@@ -1,14 +1,17 @@
 //! The last things that happened, kept in memory and rendered only when a run failed.
 
-use std::{collections::VecDeque, fmt};
+use std::collections::VecDeque;
 
 use seedlog_core::event::Event;
 
 use crate::{
     application::Observation,
-    checker::{Moment, Phase},
+    checker::{Moment, NodeChange, Phase},
     history::Note,
+    node::Probe,
+    plan::Fault,
     time::SimTime,
+    timeline::{Entry, Names, Replicas, describe_change},
 };
 
 /// A ring of the last lines. Whether it is kept changes nothing in a run.
@@ -16,19 +19,32 @@ use crate::{
 pub struct Trace {
     lines: VecDeque<Line>,
     capacity: usize,
+    /// Faults and phases that have left the ring.
+    earlier: Vec<Line>,
+    /// Sampled only if the ring is unbounded.
+    replicas: Replicas,
 }
 
 #[derive(Debug)]
-struct Line {
-    at: SimTime,
-    step: u64,
-    entry: Entry,
+pub(crate) struct Line {
+    pub(crate) at: SimTime,
+    pub(crate) step: u64,
+    pub(crate) item: Item,
 }
 
 #[derive(Debug)]
-enum Entry {
+pub(crate) enum Item {
     What(What),
     Observation(usize, Observation),
+    Fault(Injected),
+}
+
+#[derive(Debug)]
+pub(crate) struct Injected {
+    pub(crate) fault: Fault,
+    pub(crate) is_permanent: bool,
+    /// It exceeded the budget or had no effect.
+    pub(crate) is_skipped: bool,
 }
 
 /// Something worth a line.
@@ -55,12 +71,14 @@ impl Trace {
         Self {
             lines: VecDeque::new(),
             capacity,
+            earlier: Vec::new(),
+            replicas: Replicas::new(),
         }
     }
 
     /// Keeps a line, if lines are kept at all.
     pub fn push(&mut self, at: SimTime, step: u64, what: impl FnOnce() -> What) {
-        self.push_entry(at, step, || Entry::What(what()));
+        self.push_entry(at, step, || Item::What(what()));
     }
 
     pub(crate) fn push_observation(
@@ -70,63 +88,93 @@ impl Trace {
         observation: Observation,
     ) {
         self.push_entry(moment.at, moment.step, || {
-            Entry::Observation(client, observation)
+            Item::Observation(client, observation)
         });
     }
 
-    fn push_entry(&mut self, at: SimTime, step: u64, entry: impl FnOnce() -> Entry) {
+    pub(crate) fn push_fault(&mut self, moment: Moment, fault: &Fault, is_permanent: bool) {
+        self.push_entry(moment.at, moment.step, || {
+            Item::Fault(Injected {
+                fault: fault.clone(),
+                is_permanent,
+                is_skipped: false,
+            })
+        });
+    }
+
+    /// Marks the fault just pushed as skipped, unless a later line shows that it had some effect.
+    pub(crate) fn skip_fault(&mut self) {
+        if let Some(Item::Fault(injected)) = self.lines.back_mut().map(|line| &mut line.item) {
+            injected.is_skipped = true;
+        }
+    }
+
+    pub(crate) fn push_change(&mut self, moment: Moment, node: usize, change: &NodeChange<'_>) {
+        self.push(moment.at, moment.step, || {
+            What::Node(node, describe_change(change))
+        });
+        if change.ends_process() {
+            self.replicas.stop(moment, node);
+        }
+    }
+
+    pub(crate) fn sample(&mut self, moment: Moment, node: usize, probe: &Probe) {
+        if self.capacity == usize::MAX {
+            self.replicas.sample(moment, node, probe);
+        }
+    }
+
+    fn push_entry(&mut self, at: SimTime, step: u64, item: impl FnOnce() -> Item) {
         if self.capacity == 0 {
             return;
         }
-        if self.lines.len() == self.capacity {
-            self.lines.pop_front();
+        if self.lines.len() == self.capacity
+            && let Some(line) = self.lines.pop_front()
+            && (line.is_fault() || matches!(line.item, Item::What(What::Phase(_))))
+        {
+            self.earlier.push(line);
         }
-        let entry = entry();
-        self.lines.push_back(Line { at, step, entry });
+        let item = item();
+        self.lines.push_back(Line { at, step, item });
+    }
+
+    pub(crate) fn lines(&self) -> impl Iterator<Item = &Line> {
+        self.earlier.iter().chain(&self.lines)
+    }
+
+    pub(crate) const fn replicas(&self) -> &Replicas {
+        &self.replicas
     }
 
     /// Renders the last `count` lines.
     #[must_use]
     pub fn render(&self, count: usize) -> String {
-        let skip = self.lines.len().saturating_sub(count);
-        let lines = self.lines.iter().skip(skip).map(ToString::to_string);
-        lines.collect::<Vec<_>>().join("\n")
+        self.render_with(count, &Names::default())
     }
 
-    /// Renders the faults among the kept lines.
+    pub(crate) fn render_with(&self, count: usize, names: &Names) -> String {
+        let skip = self.lines.len().saturating_sub(count);
+        render(self.lines.iter().skip(skip), names)
+    }
+
+    /// Renders the faults.
     #[must_use]
     pub fn faults(&self) -> String {
-        let lines = self
-            .lines
-            .iter()
-            .filter(|line| matches!(line.entry, Entry::What(What::Fault(_))));
-        lines
-            .map(ToString::to_string)
-            .collect::<Vec<_>>()
-            .join("\n")
+        self.faults_with(&Names::default())
+    }
+
+    pub(crate) fn faults_with(&self, names: &Names) -> String {
+        render(self.lines().filter(|line| line.is_fault()), names)
     }
 }
 
-impl fmt::Display for Line {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} #{:<8} ", self.at, self.step)?;
-        let what = match &self.entry {
-            Entry::What(what) => what,
-            Entry::Observation(client, Observation::Group(group, seen)) => {
-                return write!(f, "client {client} group {group} {seen:?}");
-            }
-            Entry::Observation(client, seen) => return write!(f, "client {client} {seen:?}"),
-        };
-        match what {
-            What::Phase(phase) => write!(f, "======== {phase:?}"),
-            What::Event(node, event) => write!(f, "node {node}   {event:?}"),
-            What::Node(node, change) => write!(f, "node {node}   -- {change}"),
-            What::Fault(fault) => write!(f, "FAULT    {fault}"),
-            What::Note(client, note) => write!(f, "client {client} {note}"),
-            What::Read(client, place, from, count, high_watermark) => write!(
-                f,
-                "client {client} read {count} records of place {place} from {from}, high watermark {high_watermark}"
-            ),
-        }
+impl Line {
+    const fn is_fault(&self) -> bool {
+        matches!(self.item, Item::Fault(_) | Item::What(What::Fault(_)))
     }
+}
+
+fn render<'a>(lines: impl Iterator<Item = &'a Line>, names: &Names) -> String {
+    let lines = lines.map(|line| format!("{}  #{}", Entry::of(line, names), line.step));
+    lines.collect::<Vec<_>>().join("\n")
 }

@@ -136,14 +136,17 @@ impl CommitDurable {
         if durable >= ghost.majority() {
             self.agreed = committed;
         } else {
-            let safe: Vec<(usize, i64)> = self
+            let safe: Vec<String> = self
                 .quorum
                 .iter()
-                .map(|(node, replica)| (*node, replica.safe))
+                .map(|(node, replica)| format!("{} on node {node}", replica.safe))
                 .collect();
             verdict.fail(
                 "committed records of the metadata log are durable on a majority",
-                format!("node {node}: committed up to {committed}, durable by node {safe:?}"),
+                format!(
+                    "node {node}: committed up to {committed}, fsynced up to {}",
+                    safe.join(", ")
+                ),
             );
         }
     }
@@ -288,7 +291,7 @@ mod tests {
         let mut bench = Bench::new(CommitDurable::default(), true);
         bench.committed_metadata = 1;
         bench.probe(sound());
-        assert!(bench.rejects("committed up to 1, durable by node [(0, 0)]"));
+        assert!(bench.rejects("committed up to 1, fsynced up to 0 on node 0"));
     }
 
     #[test]

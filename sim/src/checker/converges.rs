@@ -187,10 +187,10 @@ impl Checker for MetadataConverges {
                 .map(|(node, copy)| (node, (copy.epoch, copy.leader, copy.partition_epoch)));
             let known: Vec<_> = known.collect();
             let differ = known.windows(2).find(|pair| pair[0].1 != pair[1].1);
-            if let Some(differ) = differ {
+            if let Some([(first, one), (second, other)]) = differ {
                 verdict.fail(
                     "all brokers know the same leader and epochs once the faults are over",
-                    format!("{}: {differ:?}", ghost.places().partition(place)),
+                    format!("{} (epoch, leader, partition epoch): node {first} has {one:?}, node {second} has {other:?}", ghost.places().partition(place)),
                 );
                 return;
             }

@@ -30,7 +30,7 @@ impl Checker for ElectionSafety {
                 verdict.fail(
                     "the controller quorum has at most one leader in an epoch",
                     format!(
-                        "epoch {}: node {first} knows {} as its leader, node {node} {}",
+                        "epoch {}: node {first} knows {} as its leader, node {node} knows {}",
                         epoch.0, known.0, leader.0
                     ),
                 );
@@ -46,7 +46,7 @@ impl Checker for ElectionSafety {
                 verdict.fail(
                     "a partition has at most one leader in an epoch",
                     format!(
-                        "{} epoch {}: nodes {known} and {node}",
+                        "{} epoch {}: node {known} and node {node}",
                         ghost.places().partition(place),
                         epoch.0
                     ),
@@ -75,7 +75,7 @@ mod tests {
         });
         assert!(bench.is_ok(), "another epoch");
         bench.probe(sound());
-        assert!(bench.rejects("nodes 0 and 1"));
+        assert!(bench.rejects("node 0 and node 1"));
     }
 
     #[test]

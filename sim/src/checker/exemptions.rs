@@ -46,7 +46,7 @@ impl Checker for Exemptions {
                     Some(cause) => verdict.allow(cause),
                     None => verdict.fail(
                         "a broker exits only after an injected fault",
-                        format!("broker {}: {message}", node + 1),
+                        format!("broker {}: {message:?}", node + 1),
                     ),
                 },
                 NodeChange::Damaged(done) if done.path.ends_with(".log") => {

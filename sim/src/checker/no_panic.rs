@@ -20,7 +20,7 @@ impl Checker for NoPanic {
                 ..
             } => verdict.fail(
                 "no input makes a broker panic or spin",
-                format!("node {node}: {message}"),
+                format!("node {node}: {message:?}"),
             ),
             Seen::Note {
                 client,

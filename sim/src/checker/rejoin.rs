@@ -56,7 +56,10 @@ impl Checker for Rejoin {
                 if state.failed_starts > STARTS_MAX && is_well {
                     verdict.fail(
                         "a node whose disk is well starts once the faults are over",
-                        format!("node {node} gave up {} times: {words}", state.failed_starts),
+                        format!(
+                            "node {node} gave up {} times: {words:?}",
+                            state.failed_starts
+                        ),
                     );
                 }
             }

@@ -26,18 +26,18 @@ pub(super) struct ZombieController {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Decided {
-    by: usize,
+    node: usize,
     leader: Option<NodeId>,
     epoch: Epoch,
     isr: Vec<NodeId>,
 }
 
 impl Decided {
-    fn of(by: usize, probe: &PartitionProbe) -> Self {
+    fn of(node: usize, probe: &PartitionProbe) -> Self {
         let mut isr = probe.isr.clone();
         isr.sort_unstable();
         Self {
-            by,
+            node,
             leader: probe.leader,
             epoch: probe.leader_epoch,
             isr,

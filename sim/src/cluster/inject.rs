@@ -71,12 +71,11 @@ impl Cluster {
             fault.kind()
         };
         self.tally.fault(kind).fired += 1;
+        self.trace.push_fault(self.moment(), &fault, is_standing);
         if !self.allows(&fault) {
             self.tally.fault(kind).refused += 1;
-            self.trace_line(|| What::Fault(format!("refused by the budget: {fault:?}")));
-            return;
+            return self.trace.skip_fault();
         }
-        self.trace_line(|| What::Fault(format!("{fault:?}")));
         self.engine.fold(FAULT_MARK);
         self.engine.fold(u64::try_from(index).unwrap_or(u64::MAX));
         let at_operation = matches!(waiting_for, Trigger::Storage { .. }) && ends_process(&fault);
@@ -93,7 +92,10 @@ impl Cluster {
                 }
             }
             Effect::Later => {}
-            Effect::None => self.tally.fault(kind).refused += 1,
+            Effect::None => {
+                self.tally.fault(kind).refused += 1;
+                self.trace.skip_fault();
+            }
         }
     }
 
@@ -159,7 +161,7 @@ impl Cluster {
             Fault::Aimed { at, fault } => match self.aim(*at) {
                 Some(node) => {
                     let fault = fault.as_ref().clone().moved_to((node, self.hosts.len()));
-                    self.trace_line(|| What::Fault(format!("aimed: {fault:?}")));
+                    self.trace.push_fault(self.moment(), &fault, false);
                     self.inject(&fault)
                 }
                 None => Effect::None,
@@ -174,6 +176,7 @@ impl Cluster {
                 self.lose_power_everywhere(millis(*down_ms), *survival)
             }
             Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
+            Fault::Limit { .. } => Effect::None,
             Fault::Join { node } => self.join(*node),
             Fault::Starve {
                 node,

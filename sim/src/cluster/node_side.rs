@@ -223,7 +223,7 @@ impl Cluster {
     }
 
     pub(super) fn node_changed(&mut self, node: usize, change: NodeChange<'_>) {
-        self.trace_line(|| What::Node(node, format!("{change:?}")));
+        self.trace.push_change(self.moment(), node, &change);
         let moment = self.moment();
         let disk = &self.hosts[node].device.disk;
         self.jury.see(moment, &Seen::Node { node, change, disk });
@@ -372,6 +372,7 @@ impl Cluster {
         };
         machine.probe(&mut self.probe);
         self.place_probe(node);
+        self.trace.sample(self.moment(), node, &self.probe);
         let moment = self.moment();
         let seen = Seen::Probe {
             node,

@@ -65,7 +65,7 @@ impl Batches {
                 "follows another batch"
             };
             self.mismatch = Some(format!(
-                "the batch at offset {} of epoch {} {what} on nodes {} and {node}: {known:?}, {now:?}",
+                "the batch at offset {} of epoch {} {what} on node {} and node {node}: {known:?}, {now:?}",
                 mark.base, mark.leader_epoch, known.node
             ));
         } else if known.before.is_none() {

@@ -1,6 +1,7 @@
 //! A scenario: what is set up, what works on it, and what goes wrong. A run of it is a pure function of it and a seed.
 
 mod applications;
+mod limits;
 mod transactions;
 
 use std::collections::BTreeMap;

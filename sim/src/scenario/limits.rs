@@ -1,0 +1,98 @@
+//! The sizes of a scenario that a plan can reduce with [`Fault::Limit`].
+
+use super::Scenario;
+use crate::plan::Fault;
+
+impl Scenario {
+    /// Returns the name and size of each part that [`Fault::Limit`] can reduce, before any limit applies.
+    #[must_use]
+    pub fn parts(&self) -> Vec<(String, usize)> {
+        let mut parts = Vec::new();
+        self.clone().resize(|name, size| {
+            parts.push((name.to_owned(), size));
+            size
+        });
+        parts
+    }
+
+    /// Applies the plan's limits and removes them from it.
+    pub(crate) fn limited(&self) -> Self {
+        let mut scenario = self.clone();
+        scenario.resize(|name, size| {
+            let limits = self
+                .plan
+                .faults
+                .iter()
+                .filter_map(|fault| match &fault.what {
+                    Fault::Limit { part, to } if part == name => Some(*to),
+                    _ => None,
+                });
+            limits.fold(size, usize::min)
+        });
+        scenario
+            .plan
+            .faults
+            .retain(|fault| !matches!(fault.what, Fault::Limit { .. }));
+        scenario
+    }
+
+    fn resize(&mut self, mut size: impl FnMut(&str, usize) -> usize) {
+        let overtime = usize::try_from(self.patience_ms).unwrap_or(usize::MAX);
+        self.patience_ms = size("overtime-ms", overtime) as u64;
+        let applications = &mut self.applications;
+        applications.groups.retain_mut(|group| {
+            let members = size(&format!("group {}", group.id), group.members.len());
+            group.members.truncate(members);
+            members > 0
+        });
+        for (name, count) in [
+            ("shipped-producers", &mut applications.shipped_producers),
+            ("operators", &mut self.operators),
+            ("follower-readers", &mut self.follower_readers),
+            ("readers", &mut self.readers),
+        ] {
+            *count = size(name, *count);
+        }
+        for (name, kinds) in [
+            ("idempotent-producers", &mut applications.idempotent),
+            ("producers", &mut self.producers),
+        ] {
+            for (index, producers) in kinds.iter_mut().enumerate().rev() {
+                producers.count = size(&format!("{name} {index}"), producers.count);
+            }
+        }
+        for index in (0..self.topics.len()).rev() {
+            // Clients need a partition.
+            let least = usize::from(self.topics.len() == 1);
+            let (topic, _) = &mut self.topics[index];
+            let partitions = usize::try_from(topic.partitions).unwrap_or(0);
+            match size(&format!("topic {}", topic.name), partitions).max(least) {
+                0 => drop(self.topics.remove(index)),
+                left => topic.partitions = i32::try_from(left).unwrap_or(i32::MAX),
+            }
+        }
+    }
+
+    /// Describes the scenario in one line.
+    pub(crate) fn summary(&self, seed: u64) -> String {
+        let count = |count: usize, noun: &str| {
+            format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+        };
+        let clients = self
+            .parts()
+            .into_iter()
+            .filter(|(name, _)| !name.starts_with("topic ") && !name.ends_with("-ms"));
+        let mut facts = vec![
+            format!("seed {seed:#x}"),
+            count(self.nodes(), "broker"),
+            count(self.topics.len(), "topic"),
+            count(self.targets().len(), "partition"),
+            count(clients.map(|(_, size)| size).sum(), "client"),
+        ];
+        let bugs = seedlog_core::planted::Planted::ALL
+            .into_iter()
+            .filter(|bug| self.planted.has(*bug));
+        facts.extend(bugs.map(|bug| format!("planted {} ({})", bug.name(), bug.id())));
+        facts.join(", ")
+    }
+}

@@ -1,0 +1,215 @@
+//! Injected faults, and their effects on a node, in words.
+
+use std::time::Duration;
+
+use super::{
+    entry::{Entry, Kind},
+    names::Names,
+};
+use crate::{
+    checker::NodeChange,
+    disk::Damage,
+    group::MemberFault,
+    network::{Cut, Ends},
+    plan::{ClockFault, Fault, LinkFault, Order, PlannedDiskFault},
+    scenario::DATA_PLANE,
+    time::SimTime,
+    trace::Injected,
+};
+
+/// A description, and a duration in milliseconds if the fault has one.
+type Wording = (String, Option<u64>);
+
+pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
+    let fault = &injected.fault;
+    let (text, millis) = wording(fault, names);
+    let (text, until) = match millis {
+        _ if injected.is_permanent => (format!("{text}, until the run ends"), Some(SimTime::NEVER)),
+        Some(millis) => (
+            format!("{text} for {:?}", Duration::from_millis(millis)),
+            Some(at.plus_millis(millis)),
+        ),
+        None => (text, None),
+    };
+    let mut entry = match fault {
+        _ if injected.is_skipped => Entry::new(Kind::Detail, format!("skipped fault: {text}")),
+        Fault::Aimed { .. } | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
+        _ => Entry {
+            until,
+            ..Entry::new(Kind::Fault, text)
+        },
+    };
+    if let Some(node) = fault.node() {
+        return entry.by_broker(node, names);
+    }
+    let actor = match fault {
+        Fault::Cut { cut, .. } | Fault::Jam { path: cut, .. } => {
+            for end in [cut.from, cut.to] {
+                if let Ends::Node(node) = end {
+                    entry.nodes.push(node);
+                }
+            }
+            "network"
+        }
+        Fault::PowerLossAll { .. } => {
+            entry.nodes.extend(0..names.brokers.len());
+            "cluster"
+        }
+        Fault::Ordered { order } => {
+            entry.partition = Some(names.partition(order.place()));
+            "operator"
+        }
+        Fault::Recreate { .. } => "operator",
+        _ => "clients",
+    };
+    Entry {
+        actor: actor.to_owned(),
+        ..entry
+    }
+}
+
+fn lasting(text: impl Into<String>, millis: &u64) -> Wording {
+    (text.into(), Some(*millis))
+}
+
+fn wording(fault: &Fault, names: &Names) -> Wording {
+    match fault {
+        Fault::Crash { down_ms, .. } => lasting("crash, down", down_ms),
+        Fault::PowerLoss { down_ms, .. } | Fault::PowerLossAll { down_ms, .. } => {
+            lasting("power loss, down", down_ms)
+        }
+        Fault::CleanStop { down_ms, .. } => lasting("clean shutdown, down", down_ms),
+        Fault::Wipe { down_ms, .. } => lasting("disk wiped, down", down_ms),
+        Fault::Pause { for_ms, .. } => lasting("process paused", for_ms),
+        Fault::Starve { by_us, for_ms, .. } => {
+            lasting(format!("slow CPU ({by_us}us per input)"), for_ms)
+        }
+        Fault::Join { .. } => ("joins the cluster".to_owned(), None),
+        Fault::Damage {
+            damage,
+            file,
+            down_ms,
+            ..
+        } => {
+            let damage = match damage {
+                Damage::FlipBit => "bit flip in",
+                Damage::Cut => "truncation of",
+                Damage::Zero => "zeroed bytes in",
+                Damage::Remove => "removal of",
+            };
+            lasting(format!("{damage} {file}, down"), down_ms)
+        }
+        Fault::Disk { fault, .. } => disk(fault),
+        Fault::Clock { fault, .. } => clock(fault),
+        Fault::Link { fault, .. } => link(fault),
+        Fault::Member { fault, .. } => member(fault),
+        Fault::Cut { cut, for_ms } => lasting(format!("partition {}", route(cut, names)), for_ms),
+        Fault::Jam { path, for_ms, .. } => {
+            lasting(format!("congestion {}", route(path, names)), for_ms)
+        }
+        Fault::Ordered { order } => match order {
+            Order::ElectPreferred { .. } => ("preferred leader election".to_owned(), None),
+            Order::ElectUncleanly { .. } => ("unclean leader election".to_owned(), None),
+            Order::Configure { name, value, .. } => (format!("sets {name}={value}"), None),
+        },
+        Fault::Recreate { place, pause_ms } => lasting(
+            format!("recreates the topic of {}, absent", names.partition(*place)),
+            pause_ms,
+        ),
+        Fault::Lull { for_ms } => lasting("producers idle", for_ms),
+        Fault::Aimed { at, fault } => (
+            format!("{} aimed at {}", fault.kind(), names.describe(at)),
+            None,
+        ),
+        _ => (names.describe(fault), None),
+    }
+}
+
+fn route(cut: &Cut, names: &Names) -> String {
+    let name = |ends| match ends {
+        Ends::Node(node) => format!("broker {}", names.broker(node)),
+        Ends::After(_) => "another broker".to_owned(),
+        Ends::Nodes => "brokers".to_owned(),
+        Ends::Clients => "clients".to_owned(),
+        Ends::All => "all".to_owned(),
+    };
+    let listener = match cut.listener {
+        None => "",
+        Some(DATA_PLANE) => " (broker listener)",
+        Some(_) => " (controller listener)",
+    };
+    format!("{} -> {}{listener}", name(cut.from), name(cut.to))
+}
+
+fn disk(fault: &PlannedDiskFault) -> Wording {
+    let failing = |call, file, times| (format!("next {call} of {file} fails ({times}x)"), None);
+    match fault {
+        PlannedDiskFault::FailSync { file, times } => failing("fsync", file, times),
+        PlannedDiskFault::FailWrite { file, times, .. } => failing("write", file, times),
+        PlannedDiskFault::FailRead { file, times } => failing("read", file, times),
+        PlannedDiskFault::LoseWrite { file } => (format!("next write of {file} is lost"), None),
+        PlannedDiskFault::Lie { for_ms } => lasting("fsync has no effect", for_ms),
+        PlannedDiskFault::Stall {
+            for_ms,
+            syncs_only: true,
+        } => lasting("fsync stalls", for_ms),
+        PlannedDiskFault::Stall { for_ms, .. } => lasting("disk stalls", for_ms),
+        PlannedDiskFault::Full { room, for_ms } => {
+            lasting(format!("disk has {room} bytes free"), for_ms)
+        }
+    }
+}
+
+fn clock(fault: &ClockFault) -> Wording {
+    match fault {
+        ClockFault::Jump { by_ms } => (format!("wall clock jumps by {by_ms}ms"), None),
+        ClockFault::Drift { ppm } => (format!("clocks drift by {ppm} ppm"), None),
+        ClockFault::Strobe { by_ms, for_ms, .. } => {
+            lasting(format!("wall clock flips by {by_ms}ms"), for_ms)
+        }
+        ClockFault::Stall { for_ms } => lasting("monotonic clock stalls", for_ms),
+    }
+}
+
+fn link(fault: &LinkFault) -> Wording {
+    match fault {
+        LinkFault::Reset => ("connections reset".to_owned(), None),
+        LinkFault::HalfOpen => ("connections half-open".to_owned(), None),
+        LinkFault::Refuse { for_ms } => lasting("new connections refused", for_ms),
+        LinkFault::Hang { for_ms } => lasting("new connections hang", for_ms),
+        LinkFault::Stall { for_ms } => lasting("connections stall", for_ms),
+        LinkFault::Slow { by_ms, for_ms } => lasting(format!("latency +{by_ms}ms"), for_ms),
+    }
+}
+
+fn member(fault: &MemberFault) -> Wording {
+    match fault {
+        MemberFault::Leave { for_ms } => lasting("group member leaves", for_ms),
+        MemberFault::Crash { for_ms } => lasting("group member crashes, down", for_ms),
+        MemberFault::CrashWhileJoining => ("group member crashes while joining".to_owned(), None),
+        MemberFault::Stall { for_ms } => lasting("group member stalls", for_ms),
+        MemberFault::Zombie { for_ms } => lasting("group member is a zombie", for_ms),
+    }
+}
+
+pub(crate) fn describe_change(change: &NodeChange<'_>) -> String {
+    match change {
+        NodeChange::Started => "started".to_owned(),
+        NodeChange::Ready => "ready".to_owned(),
+        NodeChange::Crashed => "crashed".to_owned(),
+        NodeChange::LostPower { loss, .. } => format!(
+            "lost power; unsynced changes lost: {} files, {} directory entries",
+            loss.files, loss.entries
+        ),
+        NodeChange::StopAsked => "shutting down".to_owned(),
+        NodeChange::LostDirty { .. } => "a failed fsync dropped dirty pages".to_owned(),
+        NodeChange::Stopped => "stopped".to_owned(),
+        NodeChange::StopOverdue => "killed: shutdown timed out".to_owned(),
+        NodeChange::GaveUp(message) => format!("exited: {message}"),
+        NodeChange::Panicked(message) => format!("panicked: {message}"),
+        NodeChange::Damaged(done) => format!("{} corrupted at byte {}", done.path, done.at),
+        NodeChange::Wiped => "disk replaced by an empty one".to_owned(),
+        NodeChange::Lied => "the disk acknowledged an operation that it dropped".to_owned(),
+        NodeChange::LeftBehind => "stays faulty until the run ends".to_owned(),
+    }
+}
