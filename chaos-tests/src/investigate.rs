@@ -28,7 +28,7 @@ pub(crate) struct Run {
 pub(crate) struct Shrink {
     #[command(flatten)]
     run: Run,
-    /// Also write a #[test] that runs the result, such as chaos-tests/tests/lost_write.rs.
+    /// Also write a Rust test that runs the result to this file, such as chaos-tests/tests/lost_write.rs.
     #[arg(long, value_name = "FILE")]
     emit_test: Option<PathBuf>,
     /// Directory for the capsule of a shrunk seed.

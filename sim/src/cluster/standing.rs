@@ -13,7 +13,9 @@ impl Cluster {
         let aimed = match fault {
             Fault::Aimed { at, fault } => {
                 let node = self.aim(*at);
-                node.map(|node| fault.as_ref().clone().moved_to((node, self.hosts.len())))
+                let moved =
+                    node.map(|node| fault.as_ref().clone().moved_to((node, self.hosts.len())));
+                moved.inspect(|fault| self.trace.push_fault(self.moment(), fault, true))
             }
             _ => Some(fault.clone()),
         };
