@@ -45,6 +45,10 @@ impl Scenario {
             group.members.truncate(members);
             members > 0
         });
+        for (index, (instances, _)) in applications.loops.iter_mut().enumerate().rev() {
+            *instances = size(&format!("processors {index}"), *instances);
+        }
+        applications.loops.retain(|(instances, _)| *instances > 0);
         for (name, count) in [
             ("shipped-producers", &mut applications.shipped_producers),
             ("operators", &mut self.operators),
