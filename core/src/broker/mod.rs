@@ -310,4 +310,6 @@ mod session_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
+mod transaction_tests;
+#[cfg(test)]
 mod watermark_tests;

@@ -31,7 +31,7 @@ pub(super) fn code_of<T>(result: &Result<T, ErrorCode>) -> i16 {
 
 /// An error with a message for the client.
 #[derive(Debug)]
-pub(crate) struct Rejection {
+pub(super) struct Rejection {
     pub(super) code: ErrorCode,
     pub(super) message: KafkaString,
 }

@@ -109,7 +109,7 @@ pub(super) fn id_pattern(
         .transactional_id_pattern
         .as_ref()
         .filter(|pattern| !pattern.is_empty());
-    Ok(pattern
-        .map(|pattern| Matcher::compile(pattern.as_str()))
-        .transpose()?)
+    pattern
+        .map(|pattern| Matcher::for_any_text(pattern.as_str()))
+        .transpose()
 }

@@ -15,6 +15,8 @@ mod requests;
 mod sender;
 mod shard;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

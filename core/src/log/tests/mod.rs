@@ -13,5 +13,6 @@ mod producers;
 mod size;
 mod storm;
 mod time;
+mod transactions;
 mod trimming;
 mod write_times;

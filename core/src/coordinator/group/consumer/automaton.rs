@@ -37,13 +37,25 @@ pub(super) struct Automaton {
 impl Automaton {
     /// Returns `None` after [`MAX_STEPS`]. `nfa` must have no Unicode word boundary.
     pub(super) fn build(nfa: &NFA) -> Option<Self> {
+        Self::over(nfa, KINDS)
+    }
+
+    /// Like [`Self::build`], for names that may contain any byte.
+    pub(super) fn build_for_any_text(nfa: &NFA) -> Option<Self> {
+        let others: Vec<u8> = (0..=u8::MAX)
+            .filter(|byte| !KINDS[1].contains(byte))
+            .collect();
+        Self::over(nfa, [&others, KINDS[1]])
+    }
+
+    fn over(nfa: &NFA, kinds: [&[u8]; 2]) -> Option<Self> {
         let mut dfa = Self {
             columns: vec![None; 256],
             width: 0,
             table: Vec::new(),
             accepts: Vec::new(),
         };
-        let samples = KINDS.map(|kind| dfa.add_columns(nfa, kind));
+        let samples = kinds.map(|kind| dfa.add_columns(nfa, kind));
         let mut walk = Walk {
             nfa,
             steps_left: MAX_STEPS,

@@ -39,7 +39,19 @@ const ASCII_CLASSES: [(&str, &str); 7] = [
 pub(crate) struct Matcher(Automaton);
 
 impl Matcher {
-    pub(crate) fn compile(regex: &str) -> Result<Self, Rejection> {
+    pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
+        Self::build(regex, Automaton::build)
+    }
+
+    /// Compiles a regex for text other than topic names. It matches bytes, not characters.
+    pub(crate) fn for_any_text(regex: &str) -> Result<Self, ErrorCode> {
+        Ok(Self::build(regex, Automaton::build_for_any_text)?)
+    }
+
+    fn build(
+        regex: &str,
+        determinize: fn(&thompson::NFA) -> Option<Automaton>,
+    ) -> Result<Self, Rejection> {
         let reject = |reason: &str| {
             let message = format!("Invalid SubscribedTopicRegex ({reason}): {regex}");
             Rejection::new(ErrorCode::InvalidRegularExpression, message)
@@ -68,7 +80,7 @@ impl Matcher {
         if nfa.look_set_any().contains_word_unicode() {
             return Err(reject("Unicode word boundaries are not supported"));
         }
-        Automaton::build(&nfa)
+        determinize(&nfa)
             .map(Self)
             .ok_or_else(|| reject(&format!("compiling it takes more than {MAX_STEPS} steps")))
     }

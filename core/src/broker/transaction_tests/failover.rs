@@ -1,0 +1,44 @@
+//! Three brokers: a prepared transaction completes whichever of them fails.
+
+use super::*;
+
+#[test]
+fn prepared_transaction_completes_after_its_leader_and_coordinator_fail() {
+    for is_commit in [true, false] {
+        let mut net = Net::new(3);
+        net.await_ready();
+        net.run(3_000, |_| false);
+        net.create(0, "orders");
+        net.run(100, |_| false);
+        let leader = net.leader(0, "orders").unwrap();
+        let mut homes = ["a", "b", "c", "d"]
+            .into_iter()
+            .map(|name| (name, (&mut net, 0).find(1, name)));
+        let (name, coordinator) = homes.find(|(_, at)| *at != leader).unwrap();
+        net.run(100, |_| false);
+        let producer = (&mut net, coordinator).init(name);
+        assert_eq!((&mut net, leader).write(V2, producer, 0), Ok(0));
+        net.kill(leader);
+        // The decision is in the coordinator's log, but waits for the dead follower.
+        assert_eq!(
+            (&mut net, coordinator).end(V2, producer, is_commit),
+            Err(ErrorCode::CoordinatorNotAvailable)
+        );
+        net.kill(coordinator);
+        net.start(leader);
+        net.run(40_000, |_| false);
+        let (new_leader, new_coordinator) = (
+            net.leader(leader, "orders").unwrap(),
+            (&mut net, leader).find(1, name),
+        );
+        let (batches, stable, aborted) = (&mut net, new_leader).read(0);
+        assert!(
+            batches.len() >= 2 && aborted.is_empty() == is_commit,
+            "{batches:?} {aborted:?}"
+        );
+        let next = (&mut net, new_coordinator)
+            .end(V2, producer, is_commit)
+            .unwrap();
+        assert_eq!((&mut net, new_leader).write(V2, next, 0), Ok(stable));
+    }
+}
