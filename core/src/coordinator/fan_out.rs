@@ -42,6 +42,12 @@ pub(super) fn route(request: &mut RequestBody, version: i16, partitions: i32) ->
     };
     match request {
         RequestBody::JoinGroup(request) => named(&request.group_id),
+        RequestBody::SyncGroup(request)
+            if version >= 5
+                && (request.protocol_type.is_none() || request.protocol_name.is_none()) =>
+        {
+            Route::Invalid(ErrorCode::InconsistentGroupProtocol)
+        }
         RequestBody::SyncGroup(request) => named(&request.group_id),
         RequestBody::Heartbeat(request) => named(&request.group_id),
         RequestBody::LeaveGroup(request) => named(&request.group_id),

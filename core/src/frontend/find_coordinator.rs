@@ -242,8 +242,15 @@ impl Lookup {
     fn respond(self, frontend: &mut Frontend, services: &mut Services<'_>) {
         let listener = frontend.listeners.get(usize::from(self.listener));
         let listener = listener.map_or("", |listener| &listener.name);
+        // Kafka's success message is never null.
+        let message = if self.call.version >= BATCHED_SINCE {
+            ""
+        } else {
+            "NONE"
+        };
         let coordinators = self.keys.into_iter().map(|key| {
             find(services.cluster, listener, self.topic, &key)
+                .map(|found| found.with_error_message(Some(KafkaString::from_static(message))))
                 .unwrap_or_else(|| failure(key, ErrorCode::CoordinatorNotAvailable))
         });
         let response =

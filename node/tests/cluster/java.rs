@@ -16,7 +16,7 @@ use seedlog_test_support::{
 };
 
 use crate::{
-    raw::Connection,
+    raw::{Connection, Input, Output},
     scenarios::Setting,
     trio::{PARTITIONS, TOPIC, Trio},
     verify,
@@ -128,16 +128,39 @@ fn kill_in_turn(trio: &mut Trio, producer: &mut Running, groups: &mut [Group<'_>
 
     for (index, group) in GROUPS.into_iter().enumerate() {
         let coordinator = coordinator(trio, group);
+        trio.wait_for("a commit", || {
+            committed(trio, group).filter(|offset| *offset > 0)
+        });
         trio.kill(&[coordinator]);
         println!("  killed node {coordinator}, the coordinator of {group}");
-        trio.wait_for("a new coordinator", || {
-            (self::coordinator(trio, group) != coordinator).then_some(())
-        });
+        let offset = trio.wait_for("a new coordinator", || committed(trio, group));
+        assert!(
+            offset > 0,
+            "the new coordinator first returned offset {offset}"
+        );
         await_progress(producer, groups);
         groups[index].replace_member();
         trio.start(&[coordinator]);
         trio.await_in_sync();
     }
+}
+
+/// The first offset of partition 0 that any broker returns without an error. OffsetFetch v1 has no group-level error, so a
+/// broker that is loading or is not the coordinator must fail the partition instead of returning -1.
+fn committed(trio: &Trio, group: &str) -> Option<i64> {
+    const OFFSET_FETCH: i16 = 9;
+    let mut request = Output::default();
+    request.text(group).i32(1).text(TOPIC).i32(1).i32(0);
+    trio.addresses().into_iter().find_map(|address| {
+        let mut connection = Connection::open(address).ok()?;
+        connection.send(OFFSET_FETCH, 1, &request.bytes).ok()?;
+        let (_, response) = connection.receive().ok()?;
+        let mut input = Input::of(&response);
+        let (_topics, _name, _partitions, _index) =
+            (input.i32(), input.text(), input.i32(), input.i32());
+        let (offset, _metadata, error) = (input.i64(), input.text(), input.i16());
+        (error == 0).then_some(offset)
+    })
 }
 
 fn coordinator(trio: &Trio, group: &str) -> usize {

@@ -1,6 +1,6 @@
 //! Error responses, and the bound on response size.
 
-use super::offsets;
+use super::{consumer::ConsumerGroup, offsets};
 use crate::coordinator::markers_response;
 use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
@@ -98,6 +98,15 @@ pub(super) fn join_error(member_id: &str, error: ErrorCode) -> JoinGroupResponse
     }
 }
 
+const fn omits_member_id(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::GroupMaxSizeReached
+            | ErrorCode::NotCoordinator
+            | ErrorCode::CoordinatorLoadInProgress
+    )
+}
+
 pub(super) fn sync_error(error: ErrorCode) -> SyncGroupResponseData {
     SyncGroupResponseData {
         error_code: error.code(),
@@ -134,9 +143,7 @@ pub(super) fn error_response(
         }};
     }
     match request {
-        RequestBody::JoinGroup(_) if error == ErrorCode::GroupMaxSizeReached => {
-            join_error("", error).into()
-        }
+        RequestBody::JoinGroup(_) if omits_member_id(error) => join_error("", error).into(),
         RequestBody::JoinGroup(request) => join_error(request.member_id.as_str(), error).into(),
         RequestBody::SyncGroup(_) => sync_error(error).into(),
         // Clients treat this error as fatal in a heartbeat. Sessions restart after the load.
@@ -147,7 +154,13 @@ pub(super) fn error_response(
         RequestBody::LeaveGroup(_) => top_level!(LeaveGroupResponseData),
         RequestBody::ListGroups(_) => top_level!(ListGroupsResponseData),
         RequestBody::OffsetDelete(_) => top_level!(OffsetDeleteResponseData),
-        RequestBody::ConsumerGroupHeartbeat(_) => top_level!(ConsumerGroupHeartbeatResponseData),
+        // A retry at another broker cannot help a malformed heartbeat.
+        RequestBody::ConsumerGroupHeartbeat(request) => {
+            match ConsumerGroup::check_heartbeat_fields(request, version) {
+                Ok(()) => top_level!(ConsumerGroupHeartbeatResponseData),
+                Err(rejection) => ConsumerGroupHeartbeatResponseData::from(rejection).into(),
+            }
+        }
         RequestBody::OffsetCommit(request) => offsets::commit_error(request, error).into(),
         RequestBody::TxnOffsetCommit(request) => {
             offsets::txn_commit_error(request, version, error).into()

@@ -33,30 +33,8 @@ pub(in crate::coordinator::group) fn validate_heartbeat(
     version: i16,
     settings: &Settings,
 ) -> Result<(), Rejection> {
-    let blank = |text: &KafkaString| text.as_bytes().iter().all(|byte| *byte <= b' ');
-    let epoch = request.member_epoch;
-    let joining = epoch == 0;
-    let subscribes =
-        request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
-    let problem = if (version >= 1 || epoch > 0 || epoch == -1) && blank(&request.member_id) {
-        "MemberId must not be empty."
-    } else if blank(&request.group_id) {
-        "GroupId must not be empty."
-    } else if request.instance_id.as_ref().is_some_and(blank) {
-        "InstanceId must not be empty."
-    } else if request.rack_id.as_ref().is_some_and(blank) {
-        "RackId must not be empty."
-    } else if joining && request.rebalance_timeout_ms == -1 {
-        "A joining member must set RebalanceTimeoutMs."
-    } else if joining && !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
-        "A joining member must send an empty TopicPartitions list."
-    } else if joining && !subscribes {
-        "A joining member must set SubscribedTopicNames or SubscribedTopicRegex."
-    } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
-        "MemberEpoch -2 requires an InstanceId."
-    } else if epoch < STATIC_LEAVE_EPOCH {
-        "MemberEpoch must be -2 or greater."
-    } else if let Some(name) = &request.server_assignor
+    ConsumerGroup::check_heartbeat_fields(request, version)?;
+    if let Some(name) = &request.server_assignor
         && settings.assignor(name.as_str()).is_none()
     {
         let known: Vec<&str> = settings
@@ -69,13 +47,42 @@ pub(in crate::coordinator::group) fn validate_heartbeat(
             known.join(", ")
         );
         return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
-    } else {
-        return Ok(());
-    };
-    Err(Rejection::new(ErrorCode::InvalidRequest, problem))
+    }
+    Ok(())
 }
 
 impl ConsumerGroup {
+    /// Checks the rules that depend on the request alone.
+    pub(crate) fn check_heartbeat_fields(request: &Request, version: i16) -> Result<(), Rejection> {
+        let blank = |text: &KafkaString| text.as_bytes().iter().all(|byte| *byte <= b' ');
+        let epoch = request.member_epoch;
+        let joining = epoch == 0;
+        let subscribes =
+            request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
+        let problem = if (version >= 1 || epoch > 0 || epoch == -1) && blank(&request.member_id) {
+            "MemberId must not be empty."
+        } else if blank(&request.group_id) {
+            "GroupId must not be empty."
+        } else if request.instance_id.as_ref().is_some_and(blank) {
+            "InstanceId must not be empty."
+        } else if request.rack_id.as_ref().is_some_and(blank) {
+            "RackId must not be empty."
+        } else if joining && request.rebalance_timeout_ms == -1 {
+            "A joining member must set RebalanceTimeoutMs."
+        } else if joining && !request.topic_partitions.as_ref().is_some_and(Vec::is_empty) {
+            "A joining member must send an empty TopicPartitions list."
+        } else if joining && !subscribes {
+            "A joining member must set SubscribedTopicNames or SubscribedTopicRegex."
+        } else if epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
+            "MemberEpoch -2 requires an InstanceId."
+        } else if epoch < STATIC_LEAVE_EPOCH {
+            "MemberEpoch must be -2 or greater."
+        } else {
+            return Ok(());
+        };
+        Err(Rejection::new(ErrorCode::InvalidRequest, problem))
+    }
+
     pub(crate) fn admit_heartbeat(
         &self,
         step: &mut Step<'_>,
