@@ -117,7 +117,8 @@ impl Log {
         }
         let head = Head::new(&batch.head).ok_or(AppendError::Malformed)?;
         let at = self.segment_for(cx, &facts).ok_or(AppendError::Malformed)?;
-        if self.epochs.assign(facts.epoch, facts.base) {
+        // Compaction keeps the last batch of each epoch, so a gap belongs to the epoch of the batch after it.
+        if self.epochs.assign(facts.epoch, self.end) {
             self.write_epochs(cx);
         }
         let header = BatchHeader::read(&batch.head).ok();

@@ -116,14 +116,10 @@ impl Filter {
             fate = Fate::Replace(Batch::emptied(header, true));
         }
         // Followers and recovery derive the leader epochs' offsets from the batches.
-        let starts_epoch =
-            log.epochs.epoch_for(facts.base - 1) != Some(facts.epoch) && facts.base > log.start;
         let ends_epoch =
             log.epochs.epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start;
         match fate {
-            Fate::Remove if is_last || starts_epoch || ends_epoch => {
-                Fate::Replace(Batch::emptied(header, false))
-            }
+            Fate::Remove if is_last || ends_epoch => Fate::Replace(Batch::emptied(header, false)),
             Fate::Keep | Fate::Replace(_)
                 if attributes.is_transactional() && !attributes.is_control() =>
             {

@@ -348,7 +348,9 @@ impl Log {
             .latest()
             .is_none_or(|latest| facts.epoch > latest)
         {
-            self.epochs.assign(facts.epoch, facts.base);
+            let gap_start = (!recovery.from_index).then_some(recovery.end);
+            self.epochs
+                .assign(facts.epoch, gap_start.unwrap_or(facts.base));
         }
         if recovery.stop_at.is_none() {
             self.tail.push(TailBatch {

@@ -337,8 +337,9 @@ fn reads_deletion_and_truncation_work_at_every_operation_of_a_pass() {
     for budget in 0.. {
         let mut host = Host::opened(disk.clone(), compacted(), hint);
         (host.budget, host.order) = (budget, Some(Draw(budget + 1)));
-        start(&mut host, &eager(), end, 4096);
+        start(&mut host, &eager(), end - 3, 4096);
         if finish(&mut host) {
+            assert!(budget > 30);
             break;
         }
         host.budget = u64::MAX;
