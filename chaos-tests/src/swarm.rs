@@ -67,7 +67,8 @@ impl Family {
     }
 
     /// Draws the scenario of a seed without idempotent producers and groups.
-    pub(crate) fn plain_scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
+    #[must_use]
+    pub fn plain_scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
         match self {
             Self::Single => plain_single(seed, planted),
             Self::Cluster => plain_cluster(seed, planted),

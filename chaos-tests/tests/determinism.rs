@@ -4,12 +4,14 @@ use std::{collections::BTreeSet, process::Command};
 
 use seedlog_chaos_tests::{seeds, swarm::Family, sweep};
 use seedlog_core::planted::PlantedSet;
-use seedlog_sim::{broker::today, plan::Trigger, report::Report, run::Watch};
+use seedlog_sim::{
+    broker::today, cluster::CONSEQUENCES, plan::Trigger, report::Report, run::Watch,
+};
 
 const CHILD: &str = "SEEDLOG_DIGEST_CHILD";
 
-/// The first seeds of each swarm: enough for nearly every kind of fault to take effect in one of them.
-const SEEDS: u64 = 64;
+/// The first seeds of each swarm: most kinds of faults take effect in one of them. `.ci/long swarm` runs 64.
+const SEEDS: u64 = 8;
 
 /// How far a seed is looked for in which a rare kind of fault takes effect.
 const SEEDS_LOOKED_AT: u64 = 2_000;
@@ -151,7 +153,11 @@ fn digests_of_all_kinds(family: Family) -> Vec<Digest> {
         let plans = |seed: &u64| {
             let scenario = family.scenario(*seed, PlantedSet::NONE);
             let faults = &scenario.planned().faults;
-            faults.iter().any(|fault| fault.what.kind() == kind)
+            let is_standing = kind.starts_with("standing-");
+            CONSEQUENCES.contains(&kind)
+                || faults.iter().any(|fault| {
+                    fault.what.kind() == kind || is_standing && fault.when == Trigger::Heal
+                })
         };
         let mut others = (SEEDS..SEEDS_LOOKED_AT).filter(plans);
         let found = others.find_map(|seed| {

@@ -1,11 +1,14 @@
 //! The planted-bug drill over a few seeds: each bug is found, first by a checker that the catalogue names, by a seed that passes
 //! without it. The full hunt is `cargo run -p seedlog-chaos-tests --release -- drill`.
 
+use std::sync::Mutex;
+
 use seedlog_chaos_tests::{
     drill::{self, DRILLS, Drill},
     swarm::Family,
 };
-use seedlog_core::planted::Planted;
+use seedlog_core::planted::{Planted, PlantedSet};
+use seedlog_sim::{broker::today, nemesis::with_applications, report::Report};
 
 fn known(family: Family, bug: Planted) -> &'static Drill {
     DRILLS
@@ -17,26 +20,56 @@ fn known(family: Family, bug: Planted) -> &'static Drill {
 /// How many seeds may miss a bug that one in ten finds: which ones do changes with every change of the core.
 const FEW_SEEDS: u64 = 64;
 
-/// Looks for a bug with the first seeds of a swarm: one finds it, first by a checker that the catalogue names, and is clean
-/// without it.
-fn look_for(family: Family, bug: Planted) {
+/// The layers of a swarm scenario that a bug needs. Leaving the others out keeps runs short and their seeds stable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Clients {
+    Plain,
+    Applications,
+}
+
+fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Report {
+    let mut scenario = family.plain_scenario(seed, planted);
+    if clients == Clients::Applications {
+        scenario = with_applications(scenario, seed);
+    }
+    scenario.run(seed, &today())
+}
+
+/// Whether a seed passes without a bug. Many bugs are found by the same seeds, which run once.
+fn is_clean(family: Family, clients: Clients, seed: u64) -> bool {
+    static CLEAN: Mutex<Vec<(Family, Clients, u64)>> = Mutex::new(Vec::new());
+    let clean = || CLEAN.lock().expect("nothing panics under the lock");
+    if clean().contains(&(family, clients, seed)) {
+        return true;
+    }
+    let is_ok = run(family, clients, seed, PlantedSet::NONE).is_ok();
+    clean().extend(is_ok.then_some((family, clients, seed)));
+    is_ok
+}
+
+/// One of the first seeds of a swarm finds the bug, first by an expected checker, and passes without it. The search starts at
+/// `likely`, a seed that has found it before.
+fn look_for(family: Family, clients: Clients, bug: Planted, likely: u64) {
     let drill = known(family, bug);
-    let is_named = |seed: &u64| {
-        let report = drill::run(drill.family, *seed, Some(bug));
-        let checker = report.failed_checker();
+    let finds = |seed: u64| {
+        let checker = run(family, clients, seed, PlantedSet::only(bug)).failed_checker();
         checker.is_some_and(|checker| drill.checkers.contains(&checker))
+            && is_clean(family, clients, seed)
     };
-    let is_clean = |seed: &u64| drill::run(drill.family, *seed, None).is_ok();
-    let found = (0..FEW_SEEDS).find(|seed| is_named(seed) && is_clean(seed));
-    assert!(found.is_some(), "no seed of {FEW_SEEDS} finds {}", bug.id());
+    let is_found = (likely..FEW_SEEDS).chain(0..likely).any(finds);
+    assert!(is_found, "no seed of {FEW_SEEDS} finds {}", bug.id());
 }
 
 fn drill(bug: Planted) {
-    look_for(Family::Single, bug);
+    look_for(Family::Single, Clients::Plain, bug, 0);
 }
 
 fn drill_several(bug: Planted) {
-    look_for(Family::Cluster, bug);
+    look_for(Family::Cluster, Clients::Plain, bug, 0);
+}
+
+fn drill_applications(bug: Planted, likely: u64) {
+    look_for(Family::Single, Clients::Applications, bug, likely);
 }
 
 /// A copy counts only when it is durable.
@@ -131,62 +164,62 @@ fn b77_log_taken_for_that_of_a_topic_by_its_name_is_found() {
 
 #[test]
 fn b53_producer_state_that_is_not_rebuilt_is_found() {
-    drill(Planted::B53);
+    drill_applications(Planted::B53, 0);
 }
 
 #[test]
 fn b55_accepted_sequence_gap_is_found() {
-    drill(Planted::B55);
+    drill_applications(Planted::B55, 0);
 }
 
 #[test]
 fn b56_wrong_offset_for_a_duplicate_is_found() {
-    drill(Planted::B56);
+    drill_applications(Planted::B56, 0);
 }
 
 #[test]
 fn b57_reissued_producer_id_is_found() {
-    drill(Planted::B57);
+    drill_applications(Planted::B57, 0);
 }
 
 #[test]
 fn b66_coordinator_that_serves_while_loading_is_found() {
-    drill(Planted::B66);
+    drill_applications(Planted::B66, 0);
 }
 
 #[test]
 fn b67_assignment_before_revocation_is_found() {
-    drill(Planted::B67);
+    drill_applications(Planted::B67, 1);
 }
 
 #[test]
 fn b69_rebalance_that_waits_for_a_dead_member_is_found() {
-    drill(Planted::B69);
+    drill_applications(Planted::B69, 7);
 }
 
 #[test]
 fn b70_replay_that_drops_offsets_is_found() {
-    drill(Planted::B70);
+    drill_applications(Planted::B70, 5);
 }
 
 #[test]
 fn b72_expiry_in_a_live_group_is_found() {
-    drill(Planted::B72);
+    drill_applications(Planted::B72, 4);
 }
 
 #[test]
 fn b73_commit_acknowledged_at_append_is_found() {
-    drill_several(Planted::B73);
+    look_for(Family::Cluster, Clients::Applications, Planted::B73, 0);
 }
 
 #[test]
 fn b73c_commit_by_a_stale_member_is_found() {
-    drill(Planted::B73c);
+    drill_applications(Planted::B73c, 7);
 }
 
 #[test]
 fn b78_renumbered_batch_is_found() {
-    drill(Planted::B78);
+    drill_applications(Planted::B78, 1);
 }
 
 #[test]
