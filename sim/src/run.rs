@@ -143,14 +143,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
     let ghost =
         Ghost::new(scenario.places(), &scenario.promises()).of_nodes(nodes, scenario.voters());
     let checkers = if watch.checkers {
-        let mut all = checker::all();
-        if scenario.plan.audits().next().is_none() {
-            all.retain(|checker| {
-                !["LogStart", "Exemptions", "PipelineOrder", "BoundedProgress"]
-                    .contains(&checker.name())
-            });
-        }
-        all
+        checker::all()
     } else {
         Vec::new()
     };

@@ -126,6 +126,23 @@ fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) 
     }
 }
 
+fn dead_members(ghost: &Ghost, isr: &[usize]) -> Vec<(Wait, SimTime)> {
+    let has_quorum = (0..ghost.nodes())
+        .filter(|node| ghost.is_voter(*node))
+        .count()
+        > ghost.majority();
+    let wait = |&member: &usize| {
+        let down = ghost.health.of(member).down_since?;
+        let others = (0..ghost.nodes()).filter(|other| *other != member);
+        let since = others.map(|other| ghost.health.of(other).healthy_since());
+        Some((Wait::Fence(member), since.fold(down, SimTime::max)))
+    };
+    isr.iter()
+        .filter(|_| has_quorum && isr.len() > 1)
+        .filter_map(wait)
+        .collect()
+}
+
 /// Returns the steps that a replica waits for, each with the time since which the nodes that it needs are healthy.
 fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Vec<(Wait, SimTime)> {
     let health = |node| ghost.health.of(node);
@@ -134,21 +151,7 @@ fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Ve
         .iter()
         .filter_map(|id| ghost.node(*id))
         .collect();
-    let mut waits = Vec::new();
-    for &member in isr
-        .iter()
-        .filter(|_| isr.len() > 1 && ghost.nodes() > 2 && ghost.majority() > 1)
-    {
-        if let Some(down) = health(member).down_since {
-            let others = (0..ghost.nodes()).filter(|other| *other != member);
-            waits.push((
-                Wait::Fence(member),
-                others
-                    .map(|other| health(other).healthy_since())
-                    .fold(down, SimTime::max),
-            ));
-        }
-    }
+    let mut waits = dead_members(ghost, &isr);
     if !replica.leads {
         return waits;
     }

@@ -106,7 +106,11 @@ impl HwSound {
                 .excuse(place, high_watermark, SimTime::START)
                 .is_some();
         let goes_back = high_watermark < before || start < start_before;
-        if epoch == probe.leader_epoch && goes_back && !is_cut {
+        // As in Kafka, an empty follower restarts at the base of the batch that holds its leader's log start.
+        let restarts = !probe.leads && start < start_before && before == start_before;
+        if restarts {
+            verdict.allow("empty follower restarted at the base of a partly deleted batch");
+        } else if epoch == probe.leader_epoch && goes_back && !is_cut {
             verdict.fail(
                 "high watermark and log start do not go back within an incarnation and epoch",
                 format!(

@@ -38,7 +38,7 @@ impl Checker for StrongIsr {
                 // A copy that lost records with its power waits to be taken out: it is UncleanExclusion's.
                 let excused = ghost.is_beyond(member) || ghost.has_gap(member, place);
                 let end = ghost.log_end(member, place);
-                if !excused && end.is_some_and(|end| end < committed) {
+                if !excused && end.is_some_and(|end| end.max(ghost.start(place)) < committed) {
                     verdict.fail(
                         "every in-sync replica holds all that is committed",
                         format!(

@@ -31,7 +31,7 @@ impl Checker for TruncBelowHw {
                     // What is no longer committed was lost with leave; what the log start passed is trimmed.
                     let before = before.unwrap_or_default().min(committed);
                     let excused = ghost.is_beyond(*node) || ghost.is_damaged(place);
-                    if now < before && partition.end < before && !excused {
+                    if now < before && partition.end.max(ghost.start(place)) < before && !excused {
                         verdict.fail(
                             "no copy cuts off a committed record that it has",
                             format!(

@@ -159,7 +159,8 @@ impl Ghost {
             .agreed_epoch(place)
             .is_some_and(|agreed| agreed > epoch);
         let durable = !is_over && self.known[place.0].counts_flushed();
-        self.copy(node, place).map(|copy| copy.safe.by(durable))
+        self.copy(node, place)
+            .map(|copy| copy.safe.by(durable).max(self.start(place)))
     }
 
     /// Returns up to where a copy holds what is committed.

@@ -214,6 +214,10 @@ impl Group {
             ("Stable", &member_id, assignment),
             "a group is described with its members",
         )?;
+        self.fence_and_leave(member_id, generation_id).await
+    }
+
+    async fn fence_and_leave(&self, member_id: KafkaString, generation_id: i32) -> Step {
         rejected(
             self.commit(member_id.as_str(), generation_id - 1, 9)
                 .await?,
