@@ -24,17 +24,25 @@ pub struct Drill {
 /// All drills. A bug that one broker alone can show is looked for there; the others need several.
 pub const DRILLS: &[Drill] = &[
     single(Planted::B33, &["CommitDurable", "lost-write"]),
-    single(Planted::B34, &["RecoveryOracle", "Rejoin"]),
+    single(Planted::B34, &["Exemptions", "RecoveryOracle", "Rejoin"]),
     single(
         Planted::B43,
         &["CommitDurable", "RecoveryOracle", "lost-write"],
     ),
     single(
         Planted::B44,
-        &["CommitDurable", "RecoveryOracle", "lost-write"],
+        &[
+            "Exemptions",
+            "CommitDurable",
+            "RecoveryOracle",
+            "lost-write",
+        ],
     ),
-    single(Planted::B45, &["RecoveryOracle", "Rejoin"]),
-    single(Planted::B46, &["RecoveryOracle", "CommitDurable"]),
+    single(Planted::B45, &["Exemptions", "RecoveryOracle", "Rejoin"]),
+    single(
+        Planted::B46,
+        &["Exemptions", "RecoveryOracle", "CommitDurable"],
+    ),
     single(Planted::B47, &["RecoveryOracle", "lost-write"]),
     single(
         Planted::B76,
@@ -72,7 +80,12 @@ pub const DRILLS: &[Drill] = &[
     ),
     cluster(
         Planted::B11,
-        &["HWProgress", "IsrRegrow", "CommitReachesEnd"],
+        &[
+            "BoundedProgress",
+            "HWProgress",
+            "IsrRegrow",
+            "CommitReachesEnd",
+        ],
     ),
     cluster(
         Planted::B13,
@@ -140,7 +153,7 @@ pub const DRILLS: &[Drill] = &[
         Planted::B80,
         &["poll-skip", "nonmonotonic-poll", "consume-skip"],
     ),
-    single(Planted::B101, &["LogStart"]),
+    single(Planted::B101, &["audit-retention", "LogStart"]),
     single(Planted::B102, &["Exemptions"]),
     single(Planted::B103, &["RecoveryOracle"]),
     cluster(
@@ -226,6 +239,14 @@ pub fn explain_command(what: &str, family: Family, bug: Option<Planted>) -> Stri
 }
 
 impl Drill {
+    /// Returns the seed to try first. A stale entry costs one run.
+    fn recorded_seed(&self) -> Option<u64> {
+        let key = format!("{} {} ", self.family.name(), self.bug.id());
+        include_str!("../drill-seeds.txt")
+            .lines()
+            .find_map(|line| line.strip_prefix(&key)?.parse().ok())
+    }
+
     /// Returns the checker that found the bug first; of several that failed at the same event, one that is named for it.
     #[must_use]
     pub fn first_checker(&self, report: &Report) -> Option<&'static str> {
@@ -273,7 +294,7 @@ pub fn survey(
         mute: BTreeSet::new(),
     };
     let make = |seed| run(drill.family, seed, Some(drill.bug));
-    sweep::run(0..search.seeds, search.jobs, make, |report, _| {
+    let mut take = |report: &Report| {
         survey.seeds += 1;
         if let Some(checker) = drill.first_checker(report) {
             if fails_anyway(report.seed) {
@@ -283,7 +304,12 @@ pub fn survey(
             }
         }
         survey.found.len() < search.enough
-    });
+    };
+    let recorded = drill.recorded_seed().filter(|seed| *seed < search.seeds);
+    if recorded.is_none_or(|seed| take(&make(seed))) {
+        let seeds = (0..search.seeds).filter(|seed| Some(*seed) != recorded);
+        sweep::run(seeds, search.jobs, make, |report, _| take(report));
+    }
     survey
 }
 

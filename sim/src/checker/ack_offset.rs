@@ -33,7 +33,11 @@ impl Checker for AckOffset {
                 format!("write {}: offset {}", id.0, acked.base),
             );
         }
-        if acked.log_start > acked.base || acked.log_start < -1 {
+        // The first copy of a duplicate may have been deleted since.
+        let deletable = ghost
+            .write(*id)
+            .map_or(0, |write| ghost.deletable(write.place));
+        if acked.log_start > acked.base.max(deletable) || acked.log_start < -1 {
             verdict.fail(
                 "the log start in an acknowledgement is at or below the record",
                 format!(

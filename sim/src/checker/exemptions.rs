@@ -23,6 +23,16 @@ impl Checker for Exemptions {
         "Exemptions"
     }
 
+    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+        for _ in ghost
+            .places()
+            .all()
+            .filter(|place| ghost.has_lost_last_leader(*place))
+        {
+            verdict.allow("partition leaderless after its last eligible replica was wiped");
+        }
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match *seen {
             Seen::Event {

@@ -285,7 +285,9 @@ impl<'a> Verdict<'a> {
     /// The guarantee could not be checked and no fault explains why. This fails the run.
     pub fn unknown(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
         let finding = self.finding(promised.into(), seen.into());
-        if self.findings.unknown.len() < UNKNOWN_KEPT {
+        if self.findings.unknown.len() < UNKNOWN_KEPT
+            && self.findings.unknown.last() != Some(&finding)
+        {
             self.findings.failed.push(Finding {
                 seen: format!("unknown: {}", finding.seen),
                 ..finding.clone()

@@ -63,7 +63,7 @@ impl Ghost {
     #[must_use]
     pub fn can_go_on(&self, place: Place) -> bool {
         if self.left_behind.is_empty() {
-            return true;
+            return !self.has_lost_last_leader(place);
         }
         let known = &self.known[place.0];
         let others = self.copies(place).keys();
@@ -93,10 +93,9 @@ impl Ghost {
     pub(crate) fn is_whole(&self) -> bool {
         self.left_behind.is_empty()
             && self.beyond.is_empty()
-            && self
-                .places
-                .all()
-                .all(|place| !self.is_damaged(place) && self.offline_copies(place) == 0)
+            && self.places.all().all(|place| {
+                !self.is_damaged(place) && self.offline_copies(place) == 0 && self.can_go_on(place)
+            })
     }
 
     /// Returns how many nodes there are.

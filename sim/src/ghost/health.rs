@@ -18,6 +18,7 @@ pub(crate) struct NodeHealth {
     pub(crate) has_io_error: bool,
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
+    pub(super) was_wiped: bool,
     pub(crate) down_since: Option<SimTime>,
     /// When the last process started, if it never became ready.
     pub(crate) starting_since: Option<SimTime>,
@@ -98,7 +99,7 @@ impl Health {
             NodeChange::Damaged(done) => {
                 health.corrupted.insert(done.path.clone());
             }
-            NodeChange::Wiped => health.corrupted.clear(),
+            NodeChange::Wiped => (health.was_wiped, health.corrupted) = (true, BTreeSet::new()),
             _ if change.ends_process() => {
                 (health.ready_since, health.down_since) = (None, Some(at))
             }

@@ -182,6 +182,19 @@ impl Ghost {
         }
     }
 
+    /// Whether only an unclean election can restore a partition: its last leader was wiped, and no other replica is eligible.
+    pub(crate) fn has_lost_last_leader(&self, place: Place) -> bool {
+        let topic = self
+            .places
+            .topic_id(place)
+            .and_then(|id| self.metadata.image.topic_by_id(id));
+        let partition =
+            topic.and_then(|topic| topic.partition(self.places.partition(place).partition));
+        let last = partition.and_then(|partition| self.node(*partition.last_known_elr.first()?));
+        last.is_some_and(|node| self.health.of(node).was_wiped)
+            && self.known[place.0].eligible.trusted().next().is_none()
+    }
+
     fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
         let image = &self.metadata.image;
         let Some(topic) = image.topic_by_id(topic_id) else {

@@ -99,6 +99,15 @@ fn with_retention(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
 
 /// A leader is down for longer than any failover may take, and the other timed faults wait.
 fn with_outage(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    // With a voter wiped in the second half, the run could have no time to write.
+    if scenario
+        .plan
+        .faults
+        .iter()
+        .any(|fault| matches!(fault.what, Fault::Wipe { .. }))
+    {
+        return scenario;
+    }
     let down_ms = 27_000;
     for fault in &mut scenario.plan.faults {
         if let Trigger::At(at) = &mut fault.when
@@ -121,7 +130,7 @@ fn with_wiped_broker(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario.brokers = scenario.brokers.max(4);
     scenario.voters = Some(3);
     scenario.fault_at(
-        stream.within(3_000..=25_000),
+        stream.within(20_000..=45_000),
         Fault::Wipe {
             node: 3,
             down_ms: stream.magnitude(1..=5_000),

@@ -80,7 +80,17 @@ pub(super) async fn records(auditor: &mut Auditor) -> Step {
         size as i64,
         "DescribeLogDirs reports the size of the log",
     )?;
-    long_poll(&log, end).await
+    long_poll(&log, log.fetch_request(end, 1)).await?;
+    let request = log.fetch_request(end + 2, 1).with_session_epoch(0);
+    let session = log.broker.call(FETCH_VERSION, &request).await?.session_id;
+    long_poll(
+        &log,
+        request
+            .with_session_id(session)
+            .with_session_epoch(1)
+            .with_topics(Vec::new()),
+    )
+    .await
 }
 
 /// Writes a batch, reads it back and returns its stored size. The core's codecs are tested against Kafka's bytes elsewhere.
@@ -163,19 +173,19 @@ async fn stored_bytes(log: &Partition) -> Step<i64> {
 }
 
 /// A parked fetch is woken by the next record, long before its timeout.
-async fn long_poll(log: &Partition, end: i64) -> Step {
+async fn long_poll(log: &Partition, request: m::FetchRequestData) -> Step {
     let consumer = log.broker.io.connect(log.broker.node).await?;
-    consumer.send(
-        FETCH_VERSION,
-        &log.fetch_request(end, 1).with_max_wait_ms(20_000),
-    );
+    consumer.send(FETCH_VERSION, &request.with_max_wait_ms(20_000));
     consumer.io.sleep(200).await;
     log.append(plain(8, LAST_YEAR)).await?;
-    let response = fetched(
-        consumer
-            .receive::<m::FetchRequestData>(FETCH_VERSION)
-            .await?,
+    let response = consumer
+        .receive::<m::FetchRequestData>(FETCH_VERSION)
+        .await?;
+    require(
+        !response.responses.is_empty(),
+        "a long poll returned nothing",
     )?;
+    let response = fetched(response)?;
     require(
         response.records.is_some_and(|records| !records.is_empty()),
         "a long poll returned empty",
