@@ -116,7 +116,8 @@ fn offset_committed_once_survives_compaction_and_a_restart() {
         commit(&mut host, 5, a, topic, offset).unwrap();
         a = host.end(V2, a, is_commit).unwrap();
         host.now.wall = crate::time::Timestamp::from_millis(host.now.wall.as_millis() + 2_000);
-        host.wait(2_000);
+        // The cleaner takes one step per timer.
+        (0..200).for_each(|_| host.wait(10));
     }
     let logs = host
         .disk

@@ -33,13 +33,18 @@ impl Log {
     /// Drops the transactions that ended below `offset`. Compaction must have removed their records durably.
     pub(crate) fn forget_aborted_below(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
         let producers = &mut self.producers;
-        if !producers.is_loading() && producers.aborted.retain(offset, Offset::MAX) {
+        if producers.is_loading() {
+            return;
+        }
+        // A replay from these could miss the marker of a transaction that is open in them.
+        producers.store.remove_if(|snapshot| snapshot < offset);
+        if producers.aborted.retain(offset, Offset::MAX) {
             // An older snapshot would bring the entries back.
             producers.store.remove_if(|_| true);
             producers.store.sync_removals();
             producers.queue_snapshot(self.end);
-            self.poll_producers(cx);
         }
+        self.poll_producers(cx);
     }
 
     /// A consumer that gets an index entry without its marker skips the producer's later transactions, so the entry must go first.
