@@ -193,6 +193,7 @@ impl Transaction {
         let is_retry = producer == (self.producer_id, self.epoch.saturating_sub(1))
             || self.is_rotated_from(producer);
         if is_retry
+            && self.is_v2
             && self.epoch <= EPOCH_MAX
             && matches!(self.state, State::CompleteCommit | State::CompleteAbort)
         {

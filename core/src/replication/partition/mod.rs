@@ -459,6 +459,7 @@ impl Partition {
             .checkpointed
             .min(self.log.written_end())
             .max(self.log.start());
+        self.log.settle_below(self.high_watermark);
         self.lower_watermark(effects);
         self.take_role(log, effects);
     }
