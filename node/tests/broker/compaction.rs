@@ -1,7 +1,9 @@
 //! Compaction on real files, across kill -9.
 
 use std::{
+    fs,
     path::Path,
+    process::Command,
     thread,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
@@ -13,7 +15,7 @@ use seedlog_core::{
         messages::{self as m, txn_offset_commit_request as commit},
     },
 };
-use seedlog_test_support::{broker::Site, raw::Connection};
+use seedlog_test_support::{broker::Site, paths, raw::Connection};
 
 fn site(name: &str) -> Site {
     let settings = "log.cleaner.backoff.ms=50\nlog.cleaner.max.compaction.lag.ms=2000\nlog.cleaner.delete.retention.ms=100\n\
@@ -109,6 +111,40 @@ fn idle_topic_is_compacted_and_a_consumer_steps_over_its_removed_tail() {
             .next_offset(),
         4
     );
+}
+
+/// The archive holds a log of all codecs that was compacted at level 2, and its replaced segment. It is never regenerated.
+#[test]
+fn archived_compacted_log_opens_under_the_delete_policy_even_in_mid_swap() {
+    for is_mid_swap in [false, true] {
+        let dir = paths::temp_dir();
+        let site = Site::standalone(dir.path(), "log.retention.ms=-1\n");
+        let archive = paths::workspace().join("node/tests/broker/formats/compacted.tar.gz");
+        assert!(
+            Command::new("tar")
+                .arg("-xzf")
+                .arg(archive)
+                .current_dir(&dir)
+                .status()
+                .unwrap()
+                .success()
+        );
+        if is_mid_swap {
+            let file = |suffix| {
+                site.partition("table", 0)
+                    .join(format!("{:020}.log{suffix}", 0))
+            };
+            fs::rename(file(""), file(".swap")).unwrap();
+            fs::rename(file(".21.deleted"), file("")).unwrap();
+        }
+        let broker = site.start();
+        let mut client = Connection::to(broker.address());
+        client.await_topic("table");
+        assert_eq!(
+            offsets(&mut client, "table"),
+            [2, 3, 8, 9, 14, 15, 20, 21, 26, 27, 29]
+        );
+    }
 }
 
 fn name() -> KafkaString {
