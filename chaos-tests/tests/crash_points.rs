@@ -1,11 +1,12 @@
 //! Death of the process or the machine between, within and after storage operations.
 
 use seedlog_chaos_tests::seeds::{check, effective, events, seeds};
+use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
     disk::Survival,
     history::Acks,
-    plan::{Decisive, Fault, Glob, Moment, OpKind, Trigger},
+    plan::{Audit, Decisive, Fault, Glob, Moment, OpKind, Trigger},
     scenario::{Producers, Rule, Scenario},
 };
 
@@ -296,4 +297,84 @@ fn stale_clean_marker_is_not_trusted() {
     let reports = check(10, &scenario);
     assert_eq!(effective(&reports, "clean-stop"), reports.len() as u64);
     assert_eq!(effective(&reports, "power-loss"), reports.len() as u64);
+}
+
+/// A writer of keys, tombstones, aborted transactions and offsets, which compares all replicas with its model.
+fn compacting(name: &str, brokers: usize) -> Scenario {
+    let audit = Fault::Audit {
+        audit: Audit::CoordinatorCompaction,
+        place: 0,
+    };
+    Scenario::new("crash_points", name)
+        .brokers(brokers)
+        .topic("idle", 1, Rule::Durable)
+        .property("log.cleaner.backoff.ms", "500")
+        .property("offsets.topic.num.partitions", "1")
+        .property("transaction.state.log.num.partitions", "1")
+        .lasting_ms(5_000)
+        .fault_at(1, audit)
+}
+
+#[test]
+fn power_loss_at_every_rename_of_a_compaction_swap_changes_no_key() {
+    for nth in 1..=12 {
+        let when = Trigger::Storage {
+            node: 0,
+            kind: OpKind::Rename,
+            file: Glob::new("audit-*/0*"),
+            nth,
+            moment: Moment::After,
+        };
+        let fault = Fault::PowerLoss {
+            node: 0,
+            down_ms: 1,
+            survival: Survival::Scattered,
+        };
+        let scenario = compacting(
+            "power_loss_at_every_rename_of_a_compaction_swap_changes_no_key",
+            1,
+        );
+        let reports = check(1, &scenario.fault(when, fault));
+        assert!(effective(&reports, "power-loss") > 0 && events(&reports, "log-compacted") > 0);
+    }
+}
+
+/// Each broker in turn is down for longer than tombstones and producers live.
+#[test]
+fn replicas_that_miss_compaction_passes_catch_up_with_the_same_keys() {
+    let mut scenario = compacting(
+        "replicas_that_miss_compaction_passes_catch_up_with_the_same_keys",
+        3,
+    )
+    .property("broker.session.timeout.ms", "2000")
+    .property("broker.heartbeat.interval.ms", "300")
+    .property("producer.id.expiration.ms", "1000")
+    .property("producer.id.expiration.check.interval.ms", "1000")
+    .property_of(1, "log.cleaner.io.buffer.load.factor", "0.000001")
+    .lasting_ms(45_000);
+    for (node, at_ms) in [(0, 3_000), (1, 17_000), (2, 31_000)] {
+        scenario = scenario.fault_at(
+            at_ms,
+            Fault::PowerLoss {
+                node,
+                down_ms: 9_000,
+                survival: Survival::Scattered,
+            },
+        );
+    }
+    assert!(events(&check(3, &scenario), "log-compacted") > 10);
+}
+
+#[test]
+fn compaction_model_detects_the_planted_bugs() {
+    for bug in [Planted::B50, Planted::B51] {
+        let scenario = compacting("compaction_model_detects_the_planted_bugs", 1)
+            .planted(PlantedSet::only(bug));
+        let finding = (0..20).find_map(|seed| scenario.run(seed, &today()).findings.failed.pop());
+        assert_eq!(
+            finding.map(|finding| finding.checker),
+            Some("audit-coordinator-compaction"),
+            "{bug:?}"
+        );
+    }
 }
