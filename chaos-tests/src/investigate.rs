@@ -82,7 +82,7 @@ impl Run {
         let capsule = self.capsule(self.seed())?;
         let report = capsule.run(watch);
         // A seed needs no file, and a pipe cannot be read again.
-        if self.seed().is_some() || !self.what.is_file() {
+        if self.seed().is_some() || !self.what.is_file() || self.what == Path::new("/dev/stdin") {
             return Ok(report);
         }
         let flags = if self.disables_bug() {

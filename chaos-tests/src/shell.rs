@@ -15,8 +15,8 @@ pub(crate) fn command(verb: &str, what: &str, family: Family, bug: Option<Plante
     let planted = bug
         .map(|bug| format!(" --planted {}", bug.id()))
         .unwrap_or_default();
-    let what = quoted(what);
-    format!("cargo run -p seedlog-chaos-tests -- {verb} {directory}{what}{cluster}{planted}")
+    let what = quoted(&format!("{directory}{what}"));
+    format!("cargo run -p seedlog-chaos-tests -- {verb} {what}{cluster}{planted}")
 }
 
 pub(crate) fn quoted(word: &str) -> String {

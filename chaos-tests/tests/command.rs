@@ -4,13 +4,13 @@
 
 use std::{env, fs, path::Path, process::Command, sync::LazyLock};
 
-use seedlog_chaos_tests::{capsule::Capsule, drill, swarm::Family};
+use seedlog_chaos_tests::{capsule::Capsule, drill, shrink::shrink, swarm::Family};
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     broker::today,
     group::{Group, Protocol},
     history::Acks,
-    plan::Fault,
+    plan::{Fault, Trigger},
     run::Watch,
     scenario::{Producers, Rule, Scenario},
 };
@@ -156,43 +156,47 @@ fn printed_replay_line_repeats_the_run() {
 }
 
 #[test]
-fn emitted_test_is_smaller_fails_with_its_bug_and_passes_without() {
+fn emitted_test_fails_with_its_bug_and_passes_without() {
     let directory = tempdir().unwrap();
     let directory = directory.path();
-    let original = chaos(directory, &format!("repro {}", *TRUNCATION), 1);
     let shrunk = chaos(
         directory,
         &format!("shrink {} --emit-test new/test.rs", *TRUNCATION),
         0,
     );
     assert_replays(directory, &shrunk, 1);
-    for unit in [
-        " client",
-        " partition",
-        " effective faults",
-        " simulated seconds",
-    ] {
-        let size = |report: &str| -> f64 {
-            let (_, report) = report.split_once("scenario:").unwrap();
-            let (before, _) = report.split_once(unit).unwrap();
-            before
-                .split_whitespace()
-                .next_back()
-                .unwrap()
-                .parse()
-                .unwrap()
-        };
-        assert!(
-            size(&shrunk) < size(&original) || size(&shrunk) <= 1.0,
-            "{unit}\n{original}\n{shrunk}"
-        );
-    }
     let source = fs::read_to_string(directory.join("new/test.rs")).unwrap();
     let failed = run_test(directory, &source, 101);
     assert_eq!(after(&failed, "digest "), after(&shrunk, "digest "));
     assert!(after(&failed, "replay: ").ends_with("--test emitted"));
     let passed = run_test(directory, &source.replace("# planted: B13\n", ""), 0);
     assert!(passed.contains("1 passed"), "{passed}");
+}
+
+#[test]
+fn shrinking_reduces_faults_time_clients_and_topics() {
+    let text = r#"# seed: 0
+# planted: strays-before-metadata
+{"when":{"At":1000},"what":{"Pause":{"node":0,"for_ms":10}}}
+{"when":{"At":4000},"what":{"Crash":{"node":0,"down_ms":20}}}"#;
+    let capsule = Capsule::from_text(text).unwrap();
+    let original = capsule.run(&Watch::default()).to_string();
+    assert!(original.contains("3 topics, 7 partitions"), "{original}");
+    let shrunk = shrink(&capsule).unwrap();
+    let report = shrunk.report.to_string();
+    assert!(
+        report.contains("1 topic, 1 partition, 0 clients"),
+        "{report}"
+    );
+    assert_eq!(shrunk.report.tally.effective_faults(), 1);
+    assert!(
+        matches!(shrunk.capsule.plan.faults[0].when, Trigger::At(..500)),
+        "{report}"
+    );
+    assert!(
+        matches!(shrunk.capsule.lasting_ms, Some(..2_000)),
+        "{report}"
+    );
 }
 
 #[test]

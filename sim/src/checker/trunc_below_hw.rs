@@ -1,4 +1,4 @@
-//! TruncBelowHW: no copy cuts off a committed record that it has.
+//! TruncBelowHW: a replica never truncates committed records.
 
 use std::collections::BTreeMap;
 
@@ -33,9 +33,9 @@ impl Checker for TruncBelowHw {
                     let excused = ghost.is_beyond(*node) || ghost.is_damaged(place);
                     if now < before && partition.end.max(ghost.start(place)) < before && !excused {
                         verdict.fail(
-                            "no copy cuts off a committed record that it has",
+                            "a replica never truncates committed records",
                             format!(
-                                "node {node} {} in epoch {}: the log ends at {} now, and held what is committed up to {before}",
+                                "node {node} {} in epoch {}: the log ends at {} now, and held committed records up to {before}",
                                 partition.partition, partition.leader_epoch.0, partition.end
                             ),
                         );

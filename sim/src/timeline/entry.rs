@@ -18,6 +18,7 @@ use crate::{
     history::{Note, Outcome},
     time::SimTime,
     trace::{Item, Line, What},
+    transaction::TransactionObservation,
 };
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -30,6 +31,7 @@ pub(super) enum Kind {
     Isr,
     Log,
     Group,
+    Transaction,
     Record,
     /// Client traffic and routine broker events.
     #[default]
@@ -300,6 +302,10 @@ fn other_event(event: &Event, names: &Names) -> Entry {
         Event::SegmentRolled { partition, base } => {
             Entry::new(Kind::Detail, format!("rolled a segment at {base}")).on(partition)
         }
+        Event::TransactionTimedOut { .. }
+        | Event::TransactionalIdExpired { .. }
+        | Event::TransactionRejected { .. } => Entry::new(Kind::Transaction, names.describe(event)),
+        Event::QuorumWarning { message } => Entry::new(Kind::Log, message).on(METADATA),
         Event::Ready
         | Event::IsrProposed { .. }
         | Event::CleanShutdown { .. }
@@ -348,7 +354,31 @@ fn note(note: &Note, names: &Names) -> Entry {
     Entry::new(Kind::Detail, text)
 }
 
+fn transaction(seen: &TransactionObservation, names: &Names) -> Entry {
+    let text = match seen {
+        TransactionObservation::Resumed { offset, .. } => {
+            format!("resumes at input offset {offset}")
+        }
+        TransactionObservation::Committing { id, input, .. } => {
+            format!("commits {id:?} for input {input:?}")
+        }
+        TransactionObservation::Ended {
+            id,
+            is_committed: true,
+        } => format!("{id:?} committed"),
+        TransactionObservation::Ended { id, .. } => format!("{id:?} aborted"),
+        TransactionObservation::Final(_) => {
+            return Entry::new(Kind::Detail, "read the final state");
+        }
+        _ => return Entry::new(Kind::Detail, names.describe(seen)),
+    };
+    Entry::new(Kind::Transaction, names.translate(&text))
+}
+
 fn observation(seen: &Observation, names: &Names) -> Entry {
+    if let Observation::Transaction(seen) = seen {
+        return transaction(seen, names);
+    }
     let Observation::Group(_, seen) = seen else {
         return Entry::new(Kind::Detail, names.describe(seen));
     };

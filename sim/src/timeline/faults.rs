@@ -33,7 +33,9 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
     };
     let mut entry = match fault {
         _ if injected.is_skipped => Entry::new(Kind::Detail, format!("skipped fault: {text}")),
-        Fault::Aimed { .. } | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
+        Fault::Aimed { .. } | Fault::AtStep(..) | Fault::Audit { .. } => {
+            Entry::new(Kind::Detail, text)
+        }
         _ => Entry {
             until,
             ..Entry::new(Kind::Fault, text)

@@ -37,7 +37,8 @@ pub(super) struct Focus {
     pub(super) offset: Option<i64>,
     pub(super) write: Option<u64>,
     pub(super) is_group: bool,
-    pub(super) is_metadata: bool,
+    is_transaction: bool,
+    is_metadata: bool,
 }
 
 impl Focus {
@@ -58,6 +59,7 @@ impl Focus {
             offset: offsets.next().filter(|_| !is_group),
             write,
             is_group,
+            is_transaction: text.contains("transaction") || text.contains("read_committed"),
             is_metadata: place.is_none()
                 && ["metadata", "quorum", "epoch", "snapshot"]
                     .iter()
@@ -108,10 +110,17 @@ impl Focus {
         let partition = self.partition(names).map(|name| without_incarnation(&name));
         let bears = |entry: &&mut Entry| match (entry.kind, &entry.partition) {
             (Kind::Detail | Kind::Fault | Kind::Phase, _) => false,
-            (Kind::Group, None) => self.is_group,
+            (Kind::Transaction, _) => self.is_transaction,
+            (Kind::Group, None) => {
+                let lists_others = named_partition(&entry.text, names).is_some()
+                    && partition
+                        .as_ref()
+                        .is_some_and(|name| !entry.text.contains(name));
+                self.is_group && !lists_others
+            }
             (_, Some(own)) if self.is_group => own.starts_with(OFFSETS_TOPIC),
             (_, Some(own)) if partition.is_some() => {
-                own == METADATA || entry.partition == partition
+                (own == METADATA && entry.kind == Kind::Leader) || entry.partition == partition
             }
             _ => self.includes_node(entry),
         };

@@ -97,7 +97,7 @@ pub(super) fn on_replicas(
 ) -> (Vec<Entry>, Option<SimTime>) {
     let (mut entries, mut last_loss) = (Vec::new(), None);
     for (node, states) in &history.replicas {
-        let mut reached = [false; 3];
+        let (mut reached, mut high_watermark) = ([false; 3], 0);
         for (moment, state) in states
             .iter()
             .filter(|(_, state)| state.role != Role::Offline)
@@ -114,13 +114,14 @@ pub(super) fn on_replicas(
             if !(state.start..state.end).contains(&offset) {
                 if std::mem::take(&mut reached)[0] {
                     push(format!(
-                        "LOST offset {offset}: the log now holds {}..{}",
+                        "LOST offset {offset}: the log now holds {}..{}; its high watermark was {high_watermark}",
                         state.start, state.end
                     ));
                     last_loss = last_loss.max(Some(moment.at));
                 }
                 continue;
             }
+            high_watermark = state.high_watermark;
             let stages = [
                 ("appended", true),
                 ("fsynced", state.flushed > offset),

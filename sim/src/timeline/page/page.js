@@ -11,9 +11,9 @@
  * @typedef {{at: number, label: string, style: string}} State
  */
 
-const KINDS = ["fault", "record", "leader", "isr", "log", "process", "group", "phase", "detail"];
+const KINDS = ["fault", "record", "leader", "isr", "log", "process", "group", "transaction", "phase", "detail"];
 const METADATA = "__cluster_metadata-0";
-const [GUTTER, ROW, PLOT, CHARACTER] = [96, 16, 34, 6.2];
+const [GUTTER, ROW, PLOT, CHARACTER] = [104, 16, 40, 6.2];
 const [END, WATERMARK] = /** @type {const} */ ([4, 6]);
 const MAX_ROWS = 1000;
 
@@ -22,7 +22,7 @@ const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id))
 /** @param {string} id */
 const input = (id) => /** @type {HTMLInputElement} */ (element(id));
 /** @param {number} time */
-const seconds = (time, digits = 6) => `${(time / 1e9).toFixed(digits)}s`;
+const seconds = (time, digits = 6) => `${(Math.floor(time / 1e3) / 1e6).toFixed(digits)}s`;
 
 /** @type {Run} */
 const run = JSON.parse(element("data").textContent ?? "");
@@ -145,7 +145,7 @@ function drawBroker(y, node, entries, range) {
   const samples = visible(partition().replicas[node] ?? []);
   y = drawFaults(y, own.filter((entry) => entry.kind === "fault"));
   if (samples.length > 0) {
-    y = drawStates(y, samples.map(([at, role, epoch]) => ({ at, style: role, label: role === "down" ? role : `${role}, epoch ${epoch}` })));
+    y = drawStates(y, samples.map(([at, role, epoch]) => ({ at, style: role, label: role === "down" ? "log closed" : `${role}, epoch ${epoch}` })));
     y = drawOffsets(y, samples, range);
   }
   drawMarks(y + 5, own.filter((entry) => !["fault", "record", "detail"].includes(entry.kind)));
@@ -163,7 +163,7 @@ function drawRecord(y, entries) {
     const right = (x(next?.at ?? limit) - at) / (index === entries.length - 2 ? 2 : 1);
     const flips = !next && left > right;
     const attributes = { x: at + (flips ? -9 : 9), y: y + 11, class: styleOf(entry), "text-anchor": flips ? "end" : "start" };
-    add(chart, "text", attributes, fit(`${entry.actor} ${entry.text}`, (flips ? left : right) - 16));
+    add(chart, "text", attributes, fit(entry.text.replace(/write \d+:? /, ""), (flips ? left : right) - 16));
   });
   return y + ROW;
 }
