@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// What Seedlog serves, as the first part of a check's name.
-const SERVED: [&str; 11] = [
+const SERVED: [&str; 12] = [
     "api-versions/",
     "metadata/",
     "produce/",
@@ -37,6 +37,7 @@ const SERVED: [&str; 11] = [
     "groups/",
     "consumer-group/",
     "offsets/",
+    "txn/",
 ];
 
 fn main() -> ExitCode {

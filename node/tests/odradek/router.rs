@@ -1,5 +1,5 @@
 //! What a client of several brokers does and odradek-accept does not: it sends what is for a partition to the partition's leader,
-//! and group requests to the group's coordinator.
+//! and group and transaction requests to their coordinators.
 //!
 //! The tool speaks to one address alone, whoever leads the topic that it made there. Behind this router that address is a whole
 //! cluster. Frames pass unchanged in both directions. What is for no leader goes where the connection's last request went, so
@@ -19,6 +19,10 @@ use seedlog_core::protocol::{
     messages::{FindCoordinatorRequestData, MetadataRequestData},
 };
 use seedlog_test_support::raw::Connection;
+
+/// The key types of FindCoordinator.
+const GROUP: i8 = 0;
+const TRANSACTION: i8 = 1;
 
 /// A listening router; it ends with the process.
 #[derive(Debug)]
@@ -58,7 +62,9 @@ fn serve(mut client: TcpStream, entry: SocketAddr) -> io::Result<()> {
         {
             at = leader;
         } else if let Some(group) = group_of(&frame) {
-            at = coordinator_of(group, entry)?;
+            at = coordinator_of(GROUP, group, entry)?;
+        } else if let Some(id) = transactional_id_of(&frame) {
+            at = coordinator_of(TRANSACTION, id, entry)?;
         }
         let broker = match connections.entry(at) {
             Entry::Occupied(known) => known.into_mut(),
@@ -132,6 +138,7 @@ fn group_of(frame: &Bytes) -> Option<KafkaString> {
         RequestBody::LeaveGroup(body) => body.group_id,
         RequestBody::ConsumerGroupHeartbeat(body) => body.group_id,
         RequestBody::OffsetCommit(body) => body.group_id,
+        RequestBody::TxnOffsetCommit(body) => body.group_id,
         RequestBody::OffsetFetch(body) => body
             .groups
             .first()
@@ -141,10 +148,22 @@ fn group_of(frame: &Bytes) -> Option<KafkaString> {
     })
 }
 
-/// A group's coordinator, or `broker` itself while there is none.
-fn coordinator_of(key: KafkaString, broker: SocketAddr) -> io::Result<SocketAddr> {
+fn transactional_id_of(frame: &Bytes) -> Option<KafkaString> {
+    let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
+    Some(match request.body {
+        RequestBody::InitProducerId(body) => body.transactional_id?,
+        RequestBody::AddPartitionsToTxn(body) => body.v3_and_below_transactional_id,
+        RequestBody::AddOffsetsToTxn(body) => body.transactional_id,
+        RequestBody::EndTxn(body) => body.transactional_id,
+        _ => return None,
+    })
+}
+
+/// A key's coordinator, or `broker` itself while there is none.
+fn coordinator_of(key_type: i8, key: KafkaString, broker: SocketAddr) -> io::Result<SocketAddr> {
     let request = FindCoordinatorRequestData {
         key,
+        key_type,
         ..Default::default()
     };
     let port = Connection::open(broker)?.call(3, &request)?.port;
