@@ -23,6 +23,7 @@ offsets.topic.num.partitions=3
 group.initial.rebalance.delay.ms=0
 group.consumer.assignment.interval.ms=0
 transaction.state.log.replication.factor=1
+transaction.state.log.num.partitions=3
 transaction.state.log.min.isr=1
 log.flush.interval.messages=1
 num.partitions=2

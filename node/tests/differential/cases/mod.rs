@@ -29,6 +29,7 @@ mod produce;
 mod produce_batches;
 mod produce_limits;
 mod replace_configs;
+mod transactions;
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
@@ -37,7 +38,9 @@ use serde_json::{Value, json};
 use crate::{run::Run, schema::Schemas};
 
 /// The APIs of this suite.
-const APIS: [&str; 29] = [
+const APIS: [&str; 35] = [
+    "AddOffsetsToTxn",
+    "AddPartitionsToTxn",
     "ApiVersions",
     "ConsumerGroupDescribe",
     "ConsumerGroupHeartbeat",
@@ -51,7 +54,9 @@ const APIS: [&str; 29] = [
     "DescribeGroups",
     "DescribeProducers",
     "DescribeQuorum",
+    "DescribeTransactions",
     "ElectLeaders",
+    "EndTxn",
     "Fetch",
     "FindCoordinator",
     "Heartbeat",
@@ -61,12 +66,14 @@ const APIS: [&str; 29] = [
     "LeaveGroup",
     "ListGroups",
     "ListOffsets",
+    "ListTransactions",
     "Metadata",
     "OffsetCommit",
     "OffsetDelete",
     "OffsetFetch",
     "Produce",
     "SyncGroup",
+    "TxnOffsetCommit",
 ];
 
 /// A named script; the name is a claim with the API and version in front.
@@ -123,6 +130,7 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     elect_leaders::add(&mut cases);
     idempotence::add(&mut cases);
     groups::add(&mut cases);
+    transactions::add(&mut cases);
     cases.check();
     cases.list
 }

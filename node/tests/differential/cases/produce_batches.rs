@@ -110,6 +110,7 @@ fn headers(cases: &mut Cases<'_>) {
         9,
         "transactional_batch_under_its_transactional_id",
         |run| {
+            super::transactions::await_coordinator(run);
             let name = run.create_topic("t", 1);
             let batch = Batch::with_records(1).with(|b| {
                 (
