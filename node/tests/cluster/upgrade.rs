@@ -11,7 +11,7 @@ use std::{
 use seedlog_core::protocol::ApiKey;
 use seedlog_test_support::{
     broker::{Process, Site, free_ports},
-    features::{self, eventually, levels},
+    features::{self, eventually},
     paths,
 };
 
@@ -27,9 +27,20 @@ pub(crate) const ALL: [(&str, Scenario); 3] = [
     ("bootstrap with mixed releases", mixed_bootstrap),
 ];
 
-const OLD_LEVELS: [i16; 2] = [1, 0];
-const NEW_LEVELS: [i16; 2] = [2, 1];
+const OLD_LEVELS: [i16; 3] = [1, 0, 0];
+const NEW_LEVELS: [i16; 3] = [2, 1, 2];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+fn levels(address: SocketAddr) -> [i16; 3] {
+    features::levels_of(
+        address,
+        [
+            "seedlog.metadata.version",
+            "group.version",
+            "transaction.version",
+        ],
+    )
+}
 
 fn old_binary() -> PathBuf {
     env::var_os("SEEDLOG_OLD_BIN")

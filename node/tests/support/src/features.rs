@@ -47,8 +47,13 @@ pub fn api_versions(address: SocketAddr) -> ApiVersionsResponseData {
 
 /// The finalized `seedlog.metadata.version` and `group.version`. The first release reports neither, which reads as 0.
 pub fn levels(address: SocketAddr) -> [i16; 2] {
+    levels_of(address, ["seedlog.metadata.version", "group.version"])
+}
+
+/// The finalized levels of features; 0 for one that is not reported.
+pub fn levels_of<const N: usize>(address: SocketAddr, names: [&str; N]) -> [i16; N] {
     let finalized = api_versions(address).finalized_features;
-    ["seedlog.metadata.version", "group.version"].map(|name| {
+    names.map(|name| {
         let feature = finalized
             .iter()
             .find(|feature| feature.name.as_str() == name);
