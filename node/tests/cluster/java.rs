@@ -163,7 +163,7 @@ fn committed(trio: &Trio, group: &str) -> Option<i64> {
     })
 }
 
-fn coordinator(trio: &Trio, group: &str) -> usize {
+pub(crate) fn coordinator(trio: &Trio, group: &str) -> usize {
     let request = FindCoordinatorRequestData {
         key: group.to_owned().into(),
         ..Default::default()

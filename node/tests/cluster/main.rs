@@ -10,6 +10,7 @@
 mod java;
 mod load;
 mod scenarios;
+mod streams;
 mod upgrade;
 mod verify;
 

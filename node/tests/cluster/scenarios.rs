@@ -10,6 +10,7 @@ use crate::{
     java,
     links::Links,
     load::{Acknowledged, Dice, Load, Outcome},
+    streams,
     trio::{PARTITIONS, Trio},
     verify,
 };
@@ -24,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 7] = [
+pub(crate) const ALL: [(&str, Scenario); 8] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -35,6 +36,7 @@ pub(crate) const ALL: [(&str, Scenario); 7] = [
         "java clients lose leader and coordinator",
         java::leader_and_coordinator_killed,
     ),
+    ("streams word count", streams::word_count),
 ];
 
 /// Three nodes with a load, and all that they have promised.

@@ -140,6 +140,7 @@ impl Applications {
         };
         let (program, argument) = match name {
             "java" => return self.java(&["Application"]),
+            "streams" => return self.java(&["WordCount"]),
             "java-848" => return self.java(&["-Dgroup.protocol=consumer", "Application"]),
             "confluent-kafka" | "confluent-kafka-848" => python("confluent_application.py"),
             "kafka-python" => python("kafka_python_application.py"),

@@ -39,6 +39,11 @@ pub type Addresses = Vec<SocketAddr>;
 impl Trio {
     /// Sets the nodes up, with proxies between them if there are any, and does not start them.
     pub fn new(folder: &Path, session_timeout_ms: u64, links: Option<&Links>) -> Self {
+        Self::with(folder, session_timeout_ms, links, "")
+    }
+
+    /// Like [`Self::new`], with more lines for `server.properties`.
+    pub fn with(folder: &Path, session_timeout_ms: u64, links: Option<&Links>, more: &str) -> Self {
         // Six for proxies: whatever is bound to just any free port could take that of a node.
         let ports: [SocketAddr; 15] = free_ports();
         let own = |id: usize, listener: usize| ports[3 * (id - 1) + listener];
@@ -60,7 +65,7 @@ impl Trio {
                  advertised.listeners=PLAINTEXT://{},INSIDE://{}\n\
                  inter.broker.listener.name=INSIDE\ncontroller.quorum.voters={}\n\
                  default.replication.factor=3\nmin.insync.replicas=2\nbroker.session.timeout.ms={session_timeout_ms}\n\
-                 broker.heartbeat.interval.ms={}\n",
+                 broker.heartbeat.interval.ms={}\n{more}",
                 own(id, 0),
                 own(id, 1),
                 own(id, 2),
