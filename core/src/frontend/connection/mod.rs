@@ -61,6 +61,8 @@ struct Connection {
     bytes: usize,
     /// As many of them as are of Produce requests.
     produce_bytes: usize,
+    /// Its part of [`Connections::total_bytes`].
+    counted_bytes: usize,
     /// Memory of responses that have not reached the socket.
     unsent_bytes: usize,
     pinned: Pinned,
@@ -80,6 +82,7 @@ impl Connection {
             backlog: VecDeque::new(),
             bytes: 0,
             produce_bytes: 0,
+            counted_bytes: 0,
             unsent_bytes: 0,
             pinned: Pinned::default(),
             next_seq: 0,
@@ -98,8 +101,22 @@ impl Connection {
                     .all(|request| request.produce && !request.is_held))
     }
 
-    fn account(&mut self, connection: ConnectionId, memory: &mut PinnedMemory) {
-        let bytes = self.bytes - self.produce_bytes + self.unsent_bytes;
+    /// Updates both totals. Produce requests behind another kind of request wait for as long as the client likes, so they
+    /// count as pinned: in `total_bytes` they would pause all other producers.
+    fn account(
+        &mut self,
+        connection: ConnectionId,
+        memory: &mut PinnedMemory,
+        total_bytes: &mut usize,
+    ) {
+        let is_producing = match self.in_flight.front() {
+            Some(request) => request.produce,
+            None => self.backlog.front().is_some_and(is_produce),
+        };
+        *total_bytes -= self.counted_bytes;
+        self.counted_bytes = if is_producing { self.produce_bytes } else { 0 };
+        *total_bytes += self.counted_bytes;
+        let bytes = self.bytes - self.counted_bytes + self.unsent_bytes;
         memory.set(connection, &mut self.pinned, bytes);
     }
 
@@ -190,7 +207,7 @@ impl Connections {
     pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
-            self.total_bytes -= gone.produce_bytes;
+            self.total_bytes -= gone.counted_bytes;
         }
         self.paused.remove(&connection);
         self.clogged.remove(&connection);
@@ -201,7 +218,7 @@ impl Connections {
     pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
         if let Some(state) = self.connections.get_mut(&connection) {
             state.unsent_bytes = 0;
-            state.account(connection, &mut self.memory);
+            state.account(connection, &mut self.memory, &mut self.total_bytes);
         }
         self.clogged.remove(&connection)
     }
@@ -245,11 +262,10 @@ impl Connections {
         let is_produce = is_produce(&frame);
         if is_produce {
             state.produce_bytes += frame.len();
-            self.total_bytes += frame.len();
         }
-        let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
         state.backlog.push_back(frame);
-        state.account(connection, &mut self.memory);
+        state.account(connection, &mut self.memory, &mut self.total_bytes);
+        let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
         let over = state.over(&self.budget) || is_too_much;
         if over && !state.paused {
             state.paused = true;
@@ -312,7 +328,6 @@ impl Connections {
             state.bytes -= done.bytes;
             if done.produce {
                 state.produce_bytes -= done.bytes;
-                self.total_bytes -= done.bytes;
             }
             if let Some(Some(frame)) = done.answer
                 && !state.is_gone
@@ -325,7 +340,7 @@ impl Connections {
                 outputs.push_back(Output::Send { connection, frame });
             }
         }
-        state.account(connection, &mut self.memory);
+        state.account(connection, &mut self.memory, &mut self.total_bytes);
         if state.is_gone && state.frames() == 0 {
             self.connections.remove(&connection);
             self.resume(outputs);

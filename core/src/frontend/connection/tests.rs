@@ -163,3 +163,19 @@ fn nothing_starts_after_a_close() {
     assert!(connections.start_next(A).is_none());
     assert!(!connections.is_open(A));
 }
+
+#[test]
+fn produces_behind_a_waiting_request_pause_no_other_producer() {
+    let (mut connections, mut outputs) = connected();
+    let other = ConnectionId(2);
+    connections.on_connected(other, 0, HOST);
+    connections.on_frame(A, Bytes::from_static(FETCH), &mut outputs);
+    let (waiting, _) = connections.start_next(A).unwrap();
+    connections.on_frame(A, Bytes::from(vec![0; 200]), &mut outputs);
+    connections.on_frame(other, Bytes::from_static(PRODUCE), &mut outputs);
+    assert!(connections.is_paused(A) && !connections.is_paused(other));
+    connections.answer(waiting, Some(frame("fetched")), &mut outputs);
+    assert_eq!(connections.produce_bytes(), 200 + PRODUCE.len());
+    connections.on_closed(A, &mut outputs);
+    assert_eq!(connections.produce_bytes(), PRODUCE.len());
+}
