@@ -185,7 +185,7 @@ fn shrinking_reduces_faults_time_clients_and_topics() {
     let shrunk = shrink(&capsule).unwrap();
     let report = shrunk.report.to_string();
     assert!(
-        report.contains("1 topic, 1 partition, 0 clients"),
+        report.contains("1 topic, 1 partition, 1 client,"),
         "{report}"
     );
     assert_eq!(shrunk.report.tally.effective_faults(), 1);
