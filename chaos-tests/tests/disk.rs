@@ -217,3 +217,25 @@ fn damage_after_a_power_loss_is_reported_but_for_the_last_moment() {
     }
     assert!(offline >= 9, "{offline}");
 }
+
+/// A zeroed time index makes a fresh segment look decades old.
+#[test]
+fn corrupt_time_index_does_not_expire_a_segment() {
+    let name = "corrupt_time_index_does_not_expire_a_segment";
+    let mut scenario = scenario(name)
+        .property("log.retention.check.interval.ms", "200")
+        .lasting_ms(5_000);
+    for at in [2_000, 2_500, 3_000, 3_500] {
+        scenario = scenario.fault_at(
+            at,
+            damage(
+                Damage::Zero,
+                "orders-*/00000000000000000000.timeindex",
+                true,
+            ),
+        );
+    }
+    assert_eq!(events(&check(3, &scenario), "log-start-moved"), 0);
+    let reports = check(1, &scenario.config("retention.ms", "3500"));
+    assert!(events(&reports, "retention-by-time") > 0);
+}

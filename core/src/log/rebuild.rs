@@ -28,12 +28,30 @@ pub(super) struct RebuildJob {
     generation: u32,
     cursor: Cursor,
     index: MemoryIndex,
+    /// Only the largest timestamp is wanted. Nothing is written, so retention works on a full disk.
+    is_scan: bool,
 }
 
 impl Log {
     /// Builds the indexes of a segment again, unless that is under way. Jobs that wait for it plan anew afterwards.
     pub(super) fn rebuild(&mut self, cx: &mut LogContext<'_>, base: Offset) {
-        let is_running = |job: &Job| matches!(job, Job::Rebuild(job) if job.segment == base);
+        self.start_rebuild(cx, base, false);
+    }
+
+    /// Reads a segment's largest timestamp from its batches, then resumes retention.
+    pub(super) fn scan_timestamps(&mut self, cx: &mut LogContext<'_>, base: Offset) {
+        self.start_rebuild(cx, base, true);
+    }
+
+    fn scanned(&mut self, cx: &mut LogContext<'_>, job: &RebuildJob) {
+        if let Some(segment) = self.segment_at(job.segment) {
+            segment.found_max = Some(job.index.max().timestamp);
+        }
+        self.resume_retention(cx);
+    }
+
+    fn start_rebuild(&mut self, cx: &mut LogContext<'_>, base: Offset, is_scan: bool) {
+        let is_running = |job: &Job| matches!(job, Job::Rebuild(job) if job.segment == base && job.is_scan == is_scan);
         if self.jobs.values().any(is_running) {
             return;
         }
@@ -41,7 +59,9 @@ impl Log {
         let Some(segment) = self.segment_at(base) else {
             return;
         };
-        segment.indexes = Indexes::Broken;
+        if !is_scan {
+            segment.indexes = Indexes::Broken;
+        }
         let job = RebuildJob {
             segment: base,
             generation: segment.log.generation.0,
@@ -53,6 +73,7 @@ impl Log {
                 is_exact: false,
             },
             index: MemoryIndex::new(base),
+            is_scan,
         };
         let id = self.new_job();
         self.rebuild_read(cx, id, job, 0);
@@ -62,6 +83,7 @@ impl Log {
         let want = CHUNK_BYTES.max(need);
         match self.data_read(cx, job.segment, &mut job.cursor, want) {
             Some(op) => self.wait_for(cx, id, Job::Rebuild(job), op),
+            None if job.is_scan => self.scanned(cx, &job),
             None => self.rebuilt(cx, job),
         }
     }
@@ -103,6 +125,8 @@ impl Log {
         }
         match end {
             WalkEnd::More(need) => self.rebuild_read(cx, id, job, need),
+            // Corruption in a segment that is about to be deleted is no reason to go offline.
+            _ if job.is_scan => self.scanned(cx, &job),
             WalkEnd::EndOfSegment => self.rebuilt(cx, job),
             WalkEnd::Short => self.damaged(cx, job.segment, job.cursor.at, OfflineReason::Missing),
             WalkEnd::Bad | WalkEnd::Stopped => {

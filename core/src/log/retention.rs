@@ -138,8 +138,9 @@ impl Log {
                 self.read_max(cx, count, run);
                 break;
             };
-            let newest = if max.timestamp >= 0 {
-                max.timestamp
+            let largest = max.timestamp.max(segment.found_max.unwrap_or(-1));
+            let newest = if largest >= 0 {
+                largest
             } else {
                 self.last_write_ms(count)
             };
@@ -152,6 +153,15 @@ impl Log {
             }
             if now.saturating_sub(newest) <= retention && !cx.planted.has(Planted::B101) {
                 break;
+            }
+            // The time index has no checksum, so it alone cannot condemn a segment.
+            if segment.found_max.is_none() {
+                self.retention = Some(RetentionRun {
+                    is_reading: false,
+                    ..run
+                });
+                self.retire(cx, count, StartReason::RetentionTime);
+                return self.scan_timestamps(cx, self.segments[count].base);
             }
             count += 1;
         }

@@ -104,6 +104,8 @@ pub(super) struct Segment {
     pub(super) first_timestamp: Option<i64>,
     /// The largest timestamp, once known.
     pub(super) max: Option<MaxTimestamp>,
+    /// The largest timestamp in the batches that predate this process; `None` until they are read.
+    pub(super) found_max: Option<i64>,
     pub(super) indexes: Indexes,
 }
 
@@ -122,6 +124,7 @@ impl Segment {
             last_write: None,
             first_timestamp: None,
             max: None,
+            found_max: Some(-1),
             indexes: Indexes::Memory(Box::new(MemoryIndex::new(base))),
         }
     }

@@ -188,12 +188,12 @@ impl Cluster {
             .get(partition)
             .map(|(node, _)| &self.hosts[*node]);
         let Some(previous) =
-            previous.filter(|host| host.seat.id != leader && host.status == Status::Ready)
+            previous.filter(|host| host.seat.id != leader && host.status != Status::Stopping)
         else {
             return;
         };
         if !isr.contains(&previous.seat.id) {
-            if previous.is_paused(self.now()) {
+            if previous.is_paused(self.now()) || !previous.is_running() {
                 self.count("broker-expiry");
             }
         } else if !self

@@ -506,8 +506,8 @@ impl Log {
                 return Err((file(), Some(0), OfflineReason::Missing));
             }
             let mut taken = Segment::new(segment.base, cx.now.wall);
-            taken.size = size;
-            taken.written = size;
+            (taken.size, taken.written) = (size, size);
+            taken.found_max = None;
             taken.in_hand = InHand::of_found();
             taken.indexes = indexes_of(segment);
             self.segments.push(taken);
