@@ -552,13 +552,13 @@ impl Log {
                 Found::Batch(facts) => facts,
                 Found::Cut { .. } if is_short => return WalkEnd::Short,
                 Found::Cut { need } => return WalkEnd::More(need),
-                Found::Bad => return WalkEnd::Bad,
+                Found::Bad => return self.on_bad_batch(base, cursor),
             };
             let size = usize::try_from(facts.size).unwrap_or(0);
             let epoch = self.epochs.epoch_for(facts.base);
             let agrees = epoch.is_none_or(|epoch| epoch == facts.epoch);
             if !agrees || facts.next() > segment_end || !cursor.chain.accept(&facts) {
-                return WalkEnd::Bad;
+                return self.on_bad_batch(base, cursor);
             }
             match take(&facts, within, &rest[..size]) {
                 Walk::On => {}
@@ -571,6 +571,15 @@ impl Log {
             within += size;
             cursor.at = cursor.at.saturating_add(facts.size);
         }
+    }
+
+    /// The active segment's index is loaded unverified and cannot be rebuilt in service, so a wrong entry restarts the walk.
+    fn on_bad_batch(&self, base: Offset, cursor: &mut Cursor) -> WalkEnd {
+        if cursor.from_index || cursor.chain.next().is_some() {
+            return WalkEnd::Bad;
+        }
+        *cursor = self.seek_found(base, None);
+        WalkEnd::More(0)
     }
 
     pub(super) fn remember(&mut self, offset: Offset, segment: Offset, position: u32) {

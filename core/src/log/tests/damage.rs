@@ -163,6 +163,31 @@ fn missing_and_empty_indexes_are_built_again() {
     }
 }
 
+#[test]
+fn wrong_index_position_in_the_active_segment_does_not_fail_a_read() {
+    let mut config = small_config();
+    config.segment_bytes = 1 << 20;
+    let mut host = Host::new(config.clone(), fresh());
+    host.open();
+    host.run();
+    for at in 0..40 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.run();
+    let name = "00000000000000000000.index";
+    let (mut disk, hint) = host.stop();
+    let mut index = disk.files(&dir()).remove(name).unwrap();
+    index[7] ^= 1;
+    disk.damage(&dir().join(name), Some(index));
+    let mut host = Host::opened(disk, config, hint);
+    // Backwards, so that no read continues where the previous one ended.
+    for offset in (0..host.log.end()).rev() {
+        let request = host.request(offset);
+        let slice = host.read(request).unwrap();
+        assert!(slice.next_offset > offset);
+    }
+}
+
 /// Damage past the recovery point, in records that were synced, is no torn tail; what was never synced behind them is.
 #[test]
 fn synced_mark_tells_damage_from_a_torn_tail() {
