@@ -14,6 +14,8 @@ const JOBS: &[&str] = &[
     "high-watermark-checkpoint",
     "offset-expiry",
     "member-expiry",
+    "transaction-timed-out",
+    "transactional-id-expired",
 ];
 
 /// Jobs that only the cluster swarm runs.

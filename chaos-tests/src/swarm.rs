@@ -56,10 +56,7 @@ impl Family {
     #[must_use]
     pub fn scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
-        let scenario = match std::env::var_os("SEEDLOG_TXN") {
-            Some(_) => nemesis::with_transactions(scenario, seed),
-            None => scenario,
-        };
+        let scenario = nemesis::with_transactions(scenario, seed);
         if std::env::var_os("SEEDLOG_AUDITS").is_none() {
             return scenario;
         }

@@ -9,7 +9,7 @@ use crate::{
     timeline::{Names, Timeline},
 };
 
-/// What idempotent producers and group members count in [`Report::activity`]. A sweep must see each.
+/// What idempotent producers, group members and transactional clients count in [`Report::activity`]. A sweep must see each.
 pub const ACTIVITIES: &[&str] = &[
     "producer-id",
     "idempotent-write",
@@ -28,6 +28,15 @@ pub const ACTIVITIES: &[&str] = &[
     "shipped-retry",
     "shipped-assignment",
     "shipped-commit",
+    "txn-v1-commit",
+    "txn-v2-commit",
+    "txn-abort",
+    "txn-restart",
+    "txn-late-write",
+    "txn-late-end",
+    "txn-late-marker",
+    "txn-final-read",
+    "shipped-txn-commit",
 ];
 
 /// One event can fail many checkers; the one-screen report shows this many.
