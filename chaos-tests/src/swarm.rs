@@ -57,9 +57,7 @@ impl Family {
     pub fn scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
         let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_transactions(scenario, seed);
-        if std::env::var_os("SEEDLOG_AUDITS").is_none() {
-            return scenario;
-        }
+
         nemesis::with_audits(scenario, seed)
     }
 
