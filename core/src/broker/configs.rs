@@ -4,6 +4,7 @@ use super::{Broker, Output, Stage};
 use crate::{
     config::topic_key,
     controller::{
+        Capability,
         decide::is_internal_topic,
         image::{ConfigResource, ResourceKind},
     },
@@ -25,7 +26,8 @@ impl Broker {
         for (name, value) in cluster.image().topic_configs(topic) {
             let Some(key) = topic_key(name) else { continue };
             let compacts = key.name() == "cleanup.policy" && value.contains("compact");
-            if compacts || !key.is_honoured() {
+            if (compacts && !cluster.image().supports(Capability::Compaction)) || !key.is_honoured()
+            {
                 idle.push(key.name());
             }
         }
