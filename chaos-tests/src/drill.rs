@@ -174,6 +174,11 @@ pub const DRILLS: &[Drill] = &[
         &["AckOffset", "inconsistent-offsets", "lost-write"],
     ),
     single(Planted::B57, &["PidUnique"]),
+    single(Planted::B50, &["audit-coordinator-compaction"]),
+    single(
+        Planted::B51,
+        &["audit-compaction", "audit-coordinator-compaction"],
+    ),
     single(Planted::B52, &["audit-sequences"]),
     single(Planted::B58, &["G1a", "TxnCompletes", "ExactlyOnce"]),
     single(Planted::B59, &["G1a", "TxnAtomic"]),

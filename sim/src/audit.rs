@@ -50,6 +50,8 @@ impl Audit {
         Self::Topics,
         Self::Groups,
         Self::Cluster,
+        Self::Compaction,
+        Self::CoordinatorCompaction,
     ];
 
     /// Returns its name as a checker, and as an activity once it has completed.

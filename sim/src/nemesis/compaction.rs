@@ -10,7 +10,7 @@ use crate::{
 
 pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("compaction");
-    if stream.one_in(2) || std::env::var_os("SEEDLOG_COMPACTION").is_none() {
+    if stream.one_in(2) {
         return scenario;
     }
     // With applications, the reference model tracks the internal topics batch by batch, so they are not compacted.
