@@ -175,7 +175,7 @@ fn transactional_batches(
             if let Ok(header) = BatchHeader::read(partition.records.as_deref().unwrap_or_default())
                 && header.attributes().is_transactional()
             {
-                producer.get_or_insert((header.producer_id(), header.producer_epoch()));
+                producer.get_or_insert_with(|| (header.producer_id(), header.producer_epoch()));
                 slots.extend(services.slot(&name, partition.index));
             }
         }

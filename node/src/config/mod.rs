@@ -176,7 +176,9 @@ impl NodeConfig {
         {
             // No other broker can join this node, so Kafka's default of 3 could never be met.
             for name in INTERNAL_TOPIC_REPLICAS {
-                properties.entry(name.to_owned()).or_insert("1".to_owned());
+                properties
+                    .entry(name.to_owned())
+                    .or_insert_with(|| "1".to_owned());
             }
         }
         let limits = Limits {

@@ -218,7 +218,9 @@ impl TransactionShard {
                 .plus_millis(u64::try_from(wait_ms.saturating_sub(elapsed)).unwrap_or(0))
         };
         let timer = match txn.state {
-            State::Ongoing => running.or(Some(after(txn.started_ms, txn.timeout_ms.into()))),
+            State::Ongoing => {
+                running.or_else(|| Some(after(txn.started_ms, txn.timeout_ms.into())))
+            }
             State::Empty | State::CompleteCommit | State::CompleteAbort => {
                 Some(after(txn.updated_ms, self.expiration_ms))
             }
