@@ -3,6 +3,7 @@
 use std::{
     error::Error,
     fs,
+    io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -103,7 +104,7 @@ fn replayed_from(report: Report, file: &Path, capsule: &Capsule, flags: &str) ->
 
 pub(crate) fn repro(run: &Run) -> Outcome {
     let report = run.report(&seeds::watch())?;
-    println!("{report}");
+    print(&report.to_string())?;
     Ok(report.is_ok())
 }
 
@@ -165,12 +166,20 @@ pub(crate) fn explain(arguments: &Explain) -> Outcome {
         shown_lines: arguments.lines,
         ..Watch::timeline()
     })?;
-    println!("{report:#}");
+    print(&format!("{report:#}"))?;
     if let Some(file) = &arguments.html {
         write(file, &report.html().expect("the run recorded its timeline"))?;
-        println!("timeline: {}", file.display());
+        print(&format!("timeline: {}", file.display()))?;
     }
     Ok(true)
+}
+
+/// Tolerates a reader that takes only the verdict, such as `head`.
+fn print(text: &str) -> io::Result<()> {
+    match writeln!(io::stdout(), "{text}") {
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        result => result,
+    }
 }
 
 fn write(file: &Path, text: &str) -> Result<(), String> {
