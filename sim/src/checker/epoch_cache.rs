@@ -95,9 +95,11 @@ fn compare(
         );
         return;
     }
-    let batches = ghost::view(ghost.places(), disk)
+    let mut batches = ghost::view(ghost.places(), disk)
         .remove(&place)
         .unwrap_or_default();
+    // The segments of a log that was emptied stay on disk for a moment.
+    batches.retain(|mark| probe.start < probe.end || mark.base < probe.end);
     let on_disk = batches.last().map_or(0, |mark| mark.last + 1);
     let mut expected: Vec<(Epoch, Offset)> = Vec::new();
     for mark in batches.iter().filter(|mark| mark.last >= probe.start) {
