@@ -132,8 +132,11 @@ impl Log {
     /// Loads the largest timestamps that the next check needs, the way retention does.
     fn read_dirty_timestamps(&mut self, cx: &mut LogContext<'_>) {
         let dirty = self.segment_index(self.first_dirty_offset()).unwrap_or(0)..self.segments.len();
-        let unknown = dirty.filter(|at| self.segments[*at].max_timestamp().is_none());
-        for at in unknown.take(TIMESTAMP_READS_MAX).collect::<Vec<usize>>() {
+        let mut unknown: Vec<usize> = dirty
+            .filter(|at| self.segments[*at].max_timestamp().is_none())
+            .collect();
+        unknown.truncate(TIMESTAMP_READS_MAX);
+        for at in unknown {
             let (id, base) = (self.new_job(), self.segments[at].base);
             match self.max_read(cx, at) {
                 Some(read) => self.wait_for(cx, id, Job::Retention(base), read),

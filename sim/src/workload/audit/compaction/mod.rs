@@ -90,7 +90,22 @@ fn tolerate<T>(step: Step<T>) -> Step<Option<T>> {
 }
 
 impl Writer<'_> {
+    /// Retries, so that an early fault does not leave the run without a compacted topic.
     async fn create(&mut self, name: &str) -> Step {
+        for _ in 0..if self.auditor.plan.must_complete {
+            0
+        } else {
+            40
+        } {
+            if tolerate(self.try_create(name).await)?.is_some() {
+                return Ok(());
+            }
+            self.auditor.io.sleep(500).await;
+        }
+        self.try_create(name).await
+    }
+
+    async fn try_create(&mut self, name: &str) -> Step {
         let factor = self.auditor.plan.nodes.min(3);
         let (min_isr, segment_bytes) = (
             factor.min(2).to_string(),
