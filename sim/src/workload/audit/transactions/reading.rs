@@ -33,7 +33,11 @@ pub(super) struct Batch {
 }
 
 impl Brokers {
-    pub(super) async fn fetch(&mut self, target: &Target, from: i64) -> Step<Fetched> {
+    async fn request_records(
+        &mut self,
+        target: &Target,
+        from: i64,
+    ) -> Step<m::fetch_response::PartitionData> {
         let max_bytes = *self.stream.pick(&[300, 2_000, 20_000]);
         let partitions = vec![message!(FetchPartition {
             partition: target.partition,
@@ -61,6 +65,11 @@ impl Brokers {
         succeeded(response.error_code)?;
         let found = only(only(response.responses)?.partitions)?;
         succeeded(found.error_code)?;
+        Ok(found)
+    }
+
+    pub(super) async fn fetch(&mut self, target: &Target, from: i64) -> Step<Fetched> {
+        let found = self.request_records(target, from).await?;
         let (place, last_stable, high_watermark) =
             (target.place, found.last_stable_offset, found.high_watermark);
         let mut aborted = found.aborted_transactions.unwrap_or_default();
