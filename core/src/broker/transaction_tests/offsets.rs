@@ -90,3 +90,49 @@ fn deleting_the_group_drops_its_pending_offsets() {
     assert_eq!(fetch(&mut host, "orders", true), Ok(-1));
     assert_eq!(fetch(&mut start(host.kill()), "orders", true), Ok(-1));
 }
+
+#[test]
+fn offset_committed_once_survives_compaction_and_a_restart() {
+    let small = [
+        ("offsets.topic.segment.bytes", "1048576"),
+        ("log.roll.ms", "1000"),
+        ("log.cleaner.backoff.ms", "1000"),
+        ("log.cleaner.delete.retention.ms", "1000"),
+        ("log.cleaner.min.cleanable.ratio", "0.01"),
+    ];
+    let mut host = Host::start(Disk::default(), 1, &[&PROPERTIES[..], &small].concat());
+    for (key_type, name) in [(0, "once"), (1, "orders")] {
+        host.create(name);
+        host.find(key_type, name);
+    }
+    let mut a = host.init("a");
+    for offset in 0..60 {
+        let is_commit = offset % 2 == 0;
+        let topic = if offset == 0 || !is_commit {
+            "once"
+        } else {
+            "orders"
+        };
+        commit(&mut host, 5, a, topic, offset).unwrap();
+        a = host.end(V2, a, is_commit).unwrap();
+        host.now.wall = crate::time::Timestamp::from_millis(host.now.wall.as_millis() + 2_000);
+        // The cleaner takes one step per timer.
+        (0..200).for_each(|_| host.wait(10));
+    }
+    let logs = host
+        .disk
+        .files
+        .iter()
+        .filter(|(name, _)| name.contains("__consumer_offsets") && name.ends_with(".log"));
+    let batches: usize = logs.map(|(_, log)| BatchIter::new(log, 0).count()).sum();
+    assert!(
+        (4..60).contains(&batches),
+        "{batches} of 120 batches are left"
+    );
+    let mut host = start(host.kill());
+    assert_eq!(
+        ["once", "orders"].map(|topic| fetch(&mut host, topic, true)),
+        [Ok(0), Ok(58)]
+    );
+    assert_eq!(host.state("a").unwrap(), "CompleteAbort");
+}

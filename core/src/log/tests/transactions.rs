@@ -183,3 +183,22 @@ fn abort_marker_is_removable_only_once_its_entry_is_durably_gone() {
         [true, false]
     );
 }
+
+#[test]
+fn snapshots_within_the_compacted_range_are_removed() {
+    let mut host = Host::opened(Disk::new(), small_config(), fresh());
+    for _ in 0..40 {
+        Model::default().append(&mut host, 1, None);
+        host.run();
+    }
+    let oldest = |host: &Host| {
+        host.files()
+            .keys()
+            .find_map(|name| name.strip_suffix(".snapshot")?.parse::<Offset>().ok())
+            .unwrap()
+    };
+    assert!(oldest(&host) < 20);
+    host.with(|log, cx| log.forget_aborted_below(cx, 20));
+    host.run();
+    assert!(oldest(&host) >= 20);
+}
