@@ -204,6 +204,10 @@ fn append(
         verified
             .admit(slot, partition, header)
             .map_err(Refusal::of_verification)?;
+        // Kafka rejects this during verification, whose errors carry no log start offset.
+        if let Err(error @ SequenceError::StaleEpoch { .. }) = sequenced {
+            return Err(Refusal::of_sequence(error, -1));
+        }
         // Each v2 transaction has its own epoch, so it starts at sequence 0.
         let (sequence, expected) = (header.base_sequence(), 0);
         if verified.is_v2() && sequenced == Ok(Sequenced::UnknownProducer) && sequence != expected {
