@@ -159,7 +159,7 @@ fn message(json: &Value) -> Message {
     let mut common = BTreeMap::new();
     for shared in json["commonStructs"].as_array().into_iter().flatten() {
         let name = shared["name"].as_str().expect("a name").to_owned();
-        common.insert(name, fields(&shared["fields"], &common));
+        common.insert(name, &shared["fields"]);
     }
     // Kafka does not serve an unstable version.
     let unstable = i16::from(json["latestVersionUnstable"] == true);
@@ -170,7 +170,7 @@ fn message(json: &Value) -> Message {
     }
 }
 
-fn fields(json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Vec<Field> {
+fn fields(json: &Value, common: &BTreeMap<String, &Value>) -> Vec<Field> {
     json.as_array()
         .into_iter()
         .flatten()
@@ -178,7 +178,7 @@ fn fields(json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Vec<Field> {
         .collect()
 }
 
-fn parse_field(json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Field {
+fn parse_field(json: &Value, common: &BTreeMap<String, &Value>) -> Field {
     let name = json["name"].as_str().expect("a field name");
     let kind = kind(json["type"].as_str().expect("a field type"), json, common);
     Field {
@@ -196,7 +196,7 @@ fn parse_field(json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Field {
     }
 }
 
-fn kind(text: &str, json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Kind {
+fn kind(text: &str, json: &Value, common: &BTreeMap<String, &Value>) -> Kind {
     match text {
         "bool" => Kind::Bool,
         "int8" => Kind::Int8,
@@ -212,7 +212,7 @@ fn kind(text: &str, json: &Value, common: &BTreeMap<String, Vec<Field>>) -> Kind
         _ => match text.strip_prefix("[]") {
             Some(element) => Kind::Array(Box::new(kind(element, json, common))),
             None if json["fields"].is_array() => Kind::Struct(fields(&json["fields"], common)),
-            None => Kind::Struct(common.get(text).cloned().unwrap_or_default()),
+            None => Kind::Struct(fields(common[text], common)),
         },
     }
 }
