@@ -10,7 +10,7 @@ use seedlog_core::{
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{
     audit::{Basis, Mismatch},
-    ghost::Ghost,
+    ghost::{Ghost, METADATA_FOLDER},
     group::OFFSETS_TOPIC,
     places,
 };
@@ -113,9 +113,11 @@ fn offline_cause(
 fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
     let health = ghost.health.of(node);
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
+    // A corrupt segment of a topic only takes its replica offline.
+    let is_fatal = |path: &String| !path.ends_with(".log") || path.starts_with(METADATA_FOLDER);
     if health.has_io_error {
         Some("exit after an injected I/O error")
-    } else if ghost.has_lied(node) || corrupted(ghost, node).next().is_some() {
+    } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {
         Some("exit after injected corruption")
     } else if ghost.is_wiped_voter(node) || (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
         Some("exit of a wiped voter or over a duplicate node id")
