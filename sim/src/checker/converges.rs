@@ -20,8 +20,11 @@ use crate::{
 pub(super) struct LeaderElected;
 
 /// HWProgress: the high watermark reaches the leader's end when enough replicas are in sync.
-#[derive(Debug)]
-pub(super) struct HwProgress;
+#[derive(Debug, Default)]
+pub(super) struct HwProgress {
+    /// When each leader last had nothing left to commit.
+    caught_up: BTreeMap<(usize, Place), SimTime>,
+}
 
 /// IsrRegrow: all replicas that run get back into the in-sync replicas.
 #[derive(Debug, Default)]
@@ -96,7 +99,18 @@ impl Checker for HwProgress {
         "HWProgress"
     }
 
-    fn see(&mut self, _ghost: &Ghost, _seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {}
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        if let Seen::Probe { node, probe, .. } = seen
+            && ghost.phase().0 >= super::Phase::Settle
+        {
+            let idle = probe
+                .partitions
+                .iter()
+                .filter(|p| p.leads && p.high_watermark == p.end);
+            self.caught_up
+                .extend(idle.filter_map(|p| Some(((*node, p.place?), verdict.at()))));
+        }
+    }
 
     fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
         for place in demanded(ghost) {
@@ -104,7 +118,11 @@ impl Checker for HwProgress {
                 continue;
             };
             let enough = copy.isr.len() >= ghost.min_isr_now(place).1;
-            if enough && copy.high_watermark < copy.end {
+            // Groups keep committing while the run is judged.
+            let caught_up = self.caught_up.get(&(node, place));
+            let is_in_flight = caught_up.is_some_and(|at| at.plus_millis(2_000) > verdict.at())
+                && ghost.places().of_clients().all(|other| other != place);
+            if enough && copy.high_watermark < copy.end && !is_in_flight {
                 verdict.fail(
                     "the high watermark reaches the log end when enough replicas are in sync",
                     format!(
@@ -318,8 +336,10 @@ mod tests {
             ..copy(true, 3, isr)
         };
         let follower = || copy(false, 3, &[]);
-        assert!(judged(HwProgress, behind(&[1]), follower()).is_ok());
-        assert!(judged(HwProgress, behind(&[1, 2]), follower()).rejects("high watermark 7"));
+        assert!(judged(HwProgress::default(), behind(&[1]), follower()).is_ok());
+        assert!(
+            judged(HwProgress::default(), behind(&[1, 2]), follower()).rejects("high watermark 7")
+        );
     }
 
     #[test]

@@ -472,7 +472,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<converges::CommitReachesEnd>::default(),
         Box::<alter_partition_clears::AlterPartitionClears>::default(),
         Box::<converges::IsrRegrow>::default(),
-        Box::new(converges::HwProgress),
+        Box::<converges::HwProgress>::default(),
         Box::<produce_answered::ProduceAnswered>::default(),
         Box::new(real_time_order::RealTimeOrder),
         Box::new(lost_write::LostWrite),
