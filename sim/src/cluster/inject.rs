@@ -10,10 +10,8 @@ use super::{
 use crate::{
     budget::Budget,
     checker::{NodeChange, Phase},
-    disk::{Damage, DiskFault, Survival},
-    network::End,
-    plan::{ClockFault, Decisive, Fault, Glob, LinkFault, PlannedDiskFault, PlannedFault, Trigger},
-    time::SimTime,
+    disk::{Damage, Survival},
+    plan::{Decisive, Fault, Glob, PlannedFault, Trigger},
     trace::What,
 };
 
@@ -371,112 +369,6 @@ impl Cluster {
         self.node_changed(node, NodeChange::Damaged(&done));
         true
     }
-
-    fn arm_disk(&mut self, node: usize, fault: &PlannedDiskFault) -> Effect {
-        let now = self.engine.now();
-        let device = &mut self.hosts[node].device;
-        let fault = match fault {
-            PlannedDiskFault::FailSync { file, times } => DiskFault::FailSync {
-                file: file.clone(),
-                times: *times,
-            },
-            PlannedDiskFault::FailWrite {
-                file,
-                times,
-                no_space,
-                short,
-            } => DiskFault::FailWrite {
-                file: file.clone(),
-                times: *times,
-                kind: PlannedDiskFault::write_fault(*no_space),
-                short: *short,
-            },
-            PlannedDiskFault::FailRead { file, times } => DiskFault::FailRead {
-                file: file.clone(),
-                times: *times,
-            },
-            PlannedDiskFault::LoseWrite { file } => DiskFault::LoseWrite { file: file.clone() },
-            PlannedDiskFault::Lie { for_ms } => DiskFault::Lie {
-                until: now.plus_millis(*for_ms),
-            },
-            PlannedDiskFault::Stall { for_ms, syncs_only } => DiskFault::Stall {
-                until: now.plus_millis(*for_ms),
-                syncs_only: *syncs_only,
-            },
-            PlannedDiskFault::Full { room, for_ms } => {
-                device.limit_room(Some(*room));
-                self.engine
-                    .schedule_in(millis(*for_ms), Happening::RoomAgain { node });
-                return Effect::Later;
-            }
-        };
-        device.arm(fault);
-        Effect::Later
-    }
-
-    fn upset_clock(&mut self, node: usize, fault: ClockFault) -> Effect {
-        let now = self.engine.now();
-        let is_running = self.hosts[node].is_running();
-        let clock = &mut self.hosts[node].clock;
-        match fault {
-            ClockFault::Jump { by_ms } => clock.jump(by_ms),
-            ClockFault::Drift { ppm } => clock.drift(now, ppm),
-            ClockFault::Strobe {
-                by_ms,
-                period_ms,
-                for_ms,
-            } => clock.strobe(by_ms, millis(period_ms), now.plus_millis(for_ms)),
-            // A monotonic clock that nobody reads can stand still unnoticed.
-            ClockFault::Stall { .. } if !is_running => return Effect::None,
-            ClockFault::Stall { for_ms } => clock.stall(now, now.plus_millis(for_ms)),
-        }
-        self.hosts[node].armed = None;
-        self.arm(node);
-        Effect::Now
-    }
-
-    fn upset_links(&mut self, node: usize, fault: LinkFault) -> Effect {
-        let now = self.engine.now();
-        let end = End::Node(node);
-        let until = |for_ms: u64| -> SimTime { now.plus_millis(for_ms) };
-        match fault {
-            LinkFault::Reset => {
-                let news = self.network.reset(now, end);
-                let effect = if news.is_empty() {
-                    Effect::None
-                } else {
-                    Effect::Now
-                };
-                for (at, arrival) in news {
-                    self.schedule_arrival(at, arrival);
-                }
-                return effect;
-            }
-            LinkFault::HalfOpen => {
-                if self.network.mute(end) == 0 {
-                    return Effect::None;
-                }
-            }
-            LinkFault::Stall { for_ms } => {
-                if self.network.stall(end, until(for_ms)) == 0 {
-                    return Effect::None;
-                }
-                self.engine.schedule(until(for_ms), Happening::CutOver);
-            }
-            LinkFault::Refuse { for_ms } => {
-                self.hosts[node].refusing = Door::shut_until(until(for_ms));
-                return Effect::Later;
-            }
-            LinkFault::Hang { for_ms } => {
-                self.hosts[node].hanging = Door::shut_until(until(for_ms));
-                return Effect::Later;
-            }
-            LinkFault::Slow { by_ms, for_ms } => {
-                self.network.slow(end, until(for_ms), millis(by_ms));
-            }
-        }
-        Effect::Now
-    }
 }
 
 /// Whether a fault changed something.
@@ -487,7 +379,7 @@ pub(super) enum Effect {
     None,
 }
 
-const fn millis(millis: u64) -> u64 {
+pub(super) const fn millis(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
 }
 

@@ -1,8 +1,10 @@
 //! The fault plan as data: what goes wrong, and when. Drawn from a seed, but replayable and editable without it.
 
-use seedlog_core::storage::FaultKind;
+mod devices;
+
 use serde::{Deserialize, Serialize};
 
+pub use self::devices::{ClockFault, LinkFault, PlannedDiskFault};
 pub use crate::{
     aim::Aim,
     audit::Audit,
@@ -194,133 +196,6 @@ pub enum Fault {
 
 /// The kind of [`Fault::Recreate`].
 pub(crate) const RECREATION: &str = "recreation";
-
-/// A disk fault in a plan.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum PlannedDiskFault {
-    /// Syncs of matching files fail.
-    FailSync {
-        /// Which files.
-        file: Glob,
-        /// How many times.
-        times: u32,
-    },
-    /// Writes to matching files fail.
-    FailWrite {
-        /// Which files.
-        file: Glob,
-        /// How many times.
-        times: u32,
-        /// No space left, or a device error.
-        no_space: bool,
-        /// Some first bytes are written before the error.
-        short: bool,
-    },
-    /// Reads of matching files fail.
-    FailRead {
-        /// Which files.
-        file: Glob,
-        /// How many times.
-        times: u32,
-    },
-    /// A write is acknowledged and goes nowhere.
-    LoseWrite {
-        /// Which files.
-        file: Glob,
-    },
-    /// Syncs lie.
-    Lie {
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-    /// Operations take effect late.
-    Stall {
-        /// For how long, milliseconds.
-        for_ms: u64,
-        /// Whether only syncs stall.
-        syncs_only: bool,
-    },
-    /// The disk has only so much room left.
-    Full {
-        /// Bytes left.
-        room: u64,
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-}
-
-impl PlannedDiskFault {
-    /// The fault kind of a failing write.
-    #[must_use]
-    pub const fn write_fault(no_space: bool) -> FaultKind {
-        if no_space {
-            FaultKind::NoSpace
-        } else {
-            FaultKind::Io
-        }
-    }
-}
-
-/// A clock fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ClockFault {
-    /// The wall clock jumps.
-    Jump {
-        /// How far, milliseconds; negative is back.
-        by_ms: i64,
-    },
-    /// Both clocks run fast or slow until the heal.
-    Drift {
-        /// Parts per million.
-        ppm: i64,
-    },
-    /// The wall clock flips between two values.
-    Strobe {
-        /// How far apart, milliseconds.
-        by_ms: i64,
-        /// How fast, milliseconds.
-        period_ms: u64,
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-    /// The monotonic clock stands still.
-    Stall {
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-}
-
-/// A fault of a node's connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum LinkFault {
-    /// All connections are reset; frames in flight are lost in both directions.
-    Reset,
-    /// All connections lose what goes out, without a sign; the peers learn nothing.
-    HalfOpen,
-    /// New connections are refused.
-    Refuse {
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-    /// New connections hang.
-    Hang {
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-    /// What the present connections carry is held up, in both directions; new ones are well. It comes late: after its sender has given
-    /// it up and sent it again, or to another incarnation's surprise.
-    Stall {
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-    /// Everything takes longer.
-    Slow {
-        /// How many milliseconds longer.
-        by_ms: u64,
-        /// For how long, milliseconds.
-        for_ms: u64,
-    },
-}
 
 impl Fault {
     /// Returns the kind, as it is counted.
