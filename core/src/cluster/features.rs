@@ -162,8 +162,8 @@ impl Cluster {
     pub(super) fn warn_if_not_finalized(&mut self) {
         if is_outdated(self.image()) && !self.features.auto_upgrade {
             let message = format!(
-                "the cluster is at {METADATA_VERSION}={} and this release supports {METADATA_VERSION_MAX}: idempotent producers and \
-                 consumer groups are disabled; upgrade every node, then run `seedlog cluster upgrade`",
+                "the cluster is at {METADATA_VERSION}={} and this release supports {METADATA_VERSION_MAX}: the features of \
+                 later levels are disabled; upgrade every node, then run `seedlog cluster upgrade`",
                 self.image().feature_level(METADATA_VERSION)
             );
             self.events

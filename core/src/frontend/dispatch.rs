@@ -57,6 +57,12 @@ impl Frontend {
             RequestBody::ApiVersions(request) => {
                 describe::api_versions(self, services, call, &request);
             }
+            RequestBody::SaslHandshake(_)
+            | RequestBody::SaslAuthenticate(_)
+            | RequestBody::DescribeUserScramCredentials(_)
+            | RequestBody::AlterUserScramCredentials(_) => {
+                self.close(services.outputs, call.token, "not implemented".to_owned());
+            }
             RequestBody::FindCoordinator(request) => {
                 find_coordinator::execute(self, services, call, context, request);
             }
@@ -88,6 +94,13 @@ impl Frontend {
             }
             RequestBody::DescribeCluster(request) => {
                 describe::cluster(self, services, call, &request);
+            }
+            RequestBody::DescribeAcls(_)
+            | RequestBody::CreateAcls(_)
+            | RequestBody::DeleteAcls(_)
+            | RequestBody::DescribeClientQuotas(_)
+            | RequestBody::AlterClientQuotas(_) => {
+                self.close(services.outputs, call.token, "not implemented".to_owned());
             }
             RequestBody::DescribeLogDirs(request) => {
                 log_dirs::execute(self, services, call, &request);
@@ -131,6 +144,11 @@ impl Frontend {
             RequestBody::IncrementalAlterConfigs(request) => {
                 to_controller!(ControllerRequest::AlterConfigs(request))
             }
+            RequestBody::AlterPartitionReassignments(_)
+            | RequestBody::ListPartitionReassignments(_)
+            | RequestBody::UnregisterBroker(_) => {
+                self.close(services.outputs, call.token, "not implemented".to_owned());
+            }
             RequestBody::ElectLeaders(request) => {
                 to_controller!(ControllerRequest::ElectLeaders(request))
             }
@@ -142,6 +160,11 @@ impl Frontend {
             }
             RequestBody::AlterPartition(request) => {
                 to_controller!(ControllerRequest::AlterPartition(request, call.version))
+            }
+            RequestBody::AddRaftVoter(_)
+            | RequestBody::RemoveRaftVoter(_)
+            | RequestBody::UpdateRaftVoter(_) => {
+                self.close(services.outputs, call.token, "not implemented".to_owned());
             }
             RequestBody::Envelope(envelope) => {
                 quorum::open_envelope(self, services, call, context, &envelope);

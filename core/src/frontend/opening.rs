@@ -209,6 +209,21 @@ fn named_slots(
         | RequestBody::OffsetFetch(_)
         | RequestBody::SyncGroup(_)
         | RequestBody::UpdateFeatures(_)
+        | RequestBody::AlterPartitionReassignments(_)
+        | RequestBody::ListPartitionReassignments(_)
+        | RequestBody::UnregisterBroker(_)
+        | RequestBody::AddRaftVoter(_)
+        | RequestBody::RemoveRaftVoter(_)
+        | RequestBody::UpdateRaftVoter(_)
+        | RequestBody::SaslHandshake(_)
+        | RequestBody::SaslAuthenticate(_)
+        | RequestBody::DescribeUserScramCredentials(_)
+        | RequestBody::AlterUserScramCredentials(_)
+        | RequestBody::DescribeAcls(_)
+        | RequestBody::CreateAcls(_)
+        | RequestBody::DeleteAcls(_)
+        | RequestBody::DescribeClientQuotas(_)
+        | RequestBody::AlterClientQuotas(_)
         | RequestBody::Vote(_) => {}
     }
 }

@@ -98,6 +98,11 @@ table! {
     ListGroups = 16 [0..=5, flexible from 3, Broker]
         list_groups_request::ListGroupsRequestData => list_groups_response::ListGroupsResponseData,
         schema groups::LIST_GROUPS;
+    /// Selects a SASL mechanism.
+    SaslHandshake = 17 [0..=1, flexible from NEVER, Both]
+        sasl_handshake_request::SaslHandshakeRequestData =>
+        sasl_handshake_response::SaslHandshakeResponseData,
+        schema security::SASL_HANDSHAKE;
     /// Lists the APIs and features.
     ApiVersions = 18 [0..=4, flexible from 3, Both]
         api_versions_request::ApiVersionsRequestData => api_versions_response::ApiVersionsResponseData,
@@ -148,6 +153,21 @@ table! {
         txn_offset_commit_request::TxnOffsetCommitRequestData =>
         txn_offset_commit_response::TxnOffsetCommitResponseData,
         schema transactions::TXN_OFFSET_COMMIT;
+    /// Lists the ACLs that match a filter.
+    DescribeAcls = 29 [1..=3, flexible from 2, Both]
+        describe_acls_request::DescribeAclsRequestData =>
+        describe_acls_response::DescribeAclsResponseData,
+        schema security::DESCRIBE_ACLS;
+    /// Creates ACLs.
+    CreateAcls = 30 [1..=3, flexible from 2, Both]
+        create_acls_request::CreateAclsRequestData =>
+        create_acls_response::CreateAclsResponseData,
+        schema security::CREATE_ACLS;
+    /// Deletes the ACLs that match filters.
+    DeleteAcls = 31 [1..=3, flexible from 2, Both]
+        delete_acls_request::DeleteAclsRequestData =>
+        delete_acls_response::DeleteAclsResponseData,
+        schema security::DELETE_ACLS;
     /// Reads configurations.
     DescribeConfigs = 32 [1..=4, flexible from 4, Both]
         describe_configs_request::DescribeConfigsRequestData => describe_configs_response::DescribeConfigsResponseData,
@@ -161,6 +181,11 @@ table! {
         describe_log_dirs_request::DescribeLogDirsRequestData =>
         describe_log_dirs_response::DescribeLogDirsResponseData,
         schema admin::DESCRIBE_LOG_DIRS;
+    /// Carries one step of a SASL exchange.
+    SaslAuthenticate = 36 [0..=2, flexible from 2, Both]
+        sasl_authenticate_request::SaslAuthenticateRequestData =>
+        sasl_authenticate_response::SaslAuthenticateResponseData,
+        schema security::SASL_AUTHENTICATE;
     /// Adds partitions to topics.
     CreatePartitions = 37 [0..=3, flexible from 2, Both]
         create_partitions_request::CreatePartitionsRequestData =>
@@ -179,10 +204,40 @@ table! {
         incremental_alter_configs_request::IncrementalAlterConfigsRequestData =>
         incremental_alter_configs_response::IncrementalAlterConfigsResponseData,
         schema cluster::INCREMENTAL_ALTER_CONFIGS;
+    /// Starts or cancels reassignments.
+    AlterPartitionReassignments = 45 [0..=1, flexible from 0, Both]
+        alter_partition_reassignments_request::AlterPartitionReassignmentsRequestData =>
+        alter_partition_reassignments_response::AlterPartitionReassignmentsResponseData,
+        schema membership::ALTER_PARTITION_REASSIGNMENTS;
+    /// Lists the reassignments in progress.
+    ListPartitionReassignments = 46 [0..=0, flexible from 0, Both]
+        list_partition_reassignments_request::ListPartitionReassignmentsRequestData =>
+        list_partition_reassignments_response::ListPartitionReassignmentsResponseData,
+        schema membership::LIST_PARTITION_REASSIGNMENTS;
     /// Deletes committed offsets.
     OffsetDelete = 47 [0..=0, flexible from NEVER, Broker]
         offset_delete_request::OffsetDeleteRequestData => offset_delete_response::OffsetDeleteResponseData,
         schema groups::OFFSET_DELETE;
+    /// Lists client quotas.
+    DescribeClientQuotas = 48 [0..=1, flexible from 1, Broker]
+        describe_client_quotas_request::DescribeClientQuotasRequestData =>
+        describe_client_quotas_response::DescribeClientQuotasResponseData,
+        schema security::DESCRIBE_CLIENT_QUOTAS;
+    /// Sets or removes client quotas.
+    AlterClientQuotas = 49 [0..=1, flexible from 1, Both]
+        alter_client_quotas_request::AlterClientQuotasRequestData =>
+        alter_client_quotas_response::AlterClientQuotasResponseData,
+        schema security::ALTER_CLIENT_QUOTAS;
+    /// Lists users' SCRAM mechanisms.
+    DescribeUserScramCredentials = 50 [0..=0, flexible from 0, Both]
+        describe_user_scram_credentials_request::DescribeUserScramCredentialsRequestData =>
+        describe_user_scram_credentials_response::DescribeUserScramCredentialsResponseData,
+        schema security::DESCRIBE_USER_SCRAM_CREDENTIALS;
+    /// Sets or deletes SCRAM credentials.
+    AlterUserScramCredentials = 51 [0..=0, flexible from 0, Both]
+        alter_user_scram_credentials_request::AlterUserScramCredentialsRequestData =>
+        alter_user_scram_credentials_response::AlterUserScramCredentialsResponseData,
+        schema security::ALTER_USER_SCRAM_CREDENTIALS;
     /// Asks a replica of the quorum for its vote.
     Vote = 52 [0..=2, flexible from 0, Controller]
         vote_request::VoteRequestData => vote_response::VoteResponseData,
@@ -234,6 +289,11 @@ table! {
     BrokerHeartbeat = 63 [0..=2, flexible from 0, Controller]
         broker_heartbeat_request::BrokerHeartbeatRequestData => broker_heartbeat_response::BrokerHeartbeatResponseData,
         schema cluster::BROKER_HEARTBEAT;
+    /// Removes a broker's registration.
+    UnregisterBroker = 64 [0..=0, flexible from 0, Both]
+        unregister_broker_request::UnregisterBrokerRequestData =>
+        unregister_broker_response::UnregisterBrokerResponseData,
+        schema membership::UNREGISTER_BROKER;
     /// Describes transactional ids.
     DescribeTransactions = 65 [0..=0, flexible from 0, Broker]
         describe_transactions_request::DescribeTransactionsRequestData =>
@@ -269,4 +329,19 @@ table! {
         describe_topic_partitions_request::DescribeTopicPartitionsRequestData =>
         describe_topic_partitions_response::DescribeTopicPartitionsResponseData,
         schema admin::DESCRIBE_TOPIC_PARTITIONS;
+    /// Adds a voter to the quorum.
+    AddRaftVoter = 80 [0..=1, flexible from 0, Both]
+        add_raft_voter_request::AddRaftVoterRequestData =>
+        add_raft_voter_response::AddRaftVoterResponseData,
+        schema membership::ADD_RAFT_VOTER;
+    /// Removes a voter from the quorum.
+    RemoveRaftVoter = 81 [0..=0, flexible from 0, Both]
+        remove_raft_voter_request::RemoveRaftVoterRequestData =>
+        remove_raft_voter_response::RemoveRaftVoterResponseData,
+        schema membership::REMOVE_RAFT_VOTER;
+    /// Updates a voter's endpoints.
+    UpdateRaftVoter = 82 [0..=0, flexible from 0, Controller]
+        update_raft_voter_request::UpdateRaftVoterRequestData =>
+        update_raft_voter_response::UpdateRaftVoterResponseData,
+        schema membership::UPDATE_RAFT_VOTER;
 }

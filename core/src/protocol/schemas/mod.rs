@@ -5,6 +5,8 @@
 pub(super) mod admin;
 pub(super) mod cluster;
 pub(super) mod groups;
+pub(super) mod membership;
 pub(super) mod producers;
 pub(super) mod quorum;
+pub(super) mod security;
 pub(super) mod transactions;
