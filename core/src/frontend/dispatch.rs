@@ -132,6 +132,9 @@ impl Frontend {
             RequestBody::AllocateProducerIds(request) => {
                 to_controller!(AnyRequest::AllocateProducerIds(request))
             }
+            RequestBody::AssignReplicasToDirs(_) => {
+                self.close(services.outputs, call.token, "not implemented".to_owned());
+            }
             RequestBody::CreateTopics(request) => {
                 to_controller!(ControllerRequest::CreateTopics(request))
             }

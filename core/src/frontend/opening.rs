@@ -224,6 +224,7 @@ fn named_slots(
         | RequestBody::DeleteAcls(_)
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::AlterClientQuotas(_)
+        | RequestBody::AssignReplicasToDirs(_)
         | RequestBody::Vote(_) => {}
     }
 }

@@ -319,6 +319,11 @@ table! {
         consumer_group_describe_request::ConsumerGroupDescribeRequestData =>
         consumer_group_describe_response::ConsumerGroupDescribeResponseData,
         schema groups::CONSUMER_GROUP_DESCRIBE;
+    /// Reports the log directory of a broker's replicas.
+    AssignReplicasToDirs = 73 [0..=0, flexible from 0, Controller]
+        assign_replicas_to_dirs_request::AssignReplicasToDirsRequestData =>
+        assign_replicas_to_dirs_response::AssignReplicasToDirsResponseData,
+        schema membership::ASSIGN_REPLICAS_TO_DIRS;
     /// Lists the resources that have a configuration.
     ListConfigResources = 74 [0..=1, flexible from 0, Broker]
         list_config_resources_request::ListConfigResourcesRequestData =>

@@ -3,7 +3,8 @@
 use crate::protocol::{
     messages::{
         add_raft_voter_request, alter_partition_reassignments_request,
-        list_partition_reassignments_request, update_raft_voter_request,
+        assign_replicas_to_dirs_request, list_partition_reassignments_request,
+        update_raft_voter_request,
     },
     schema::{Kind, Schema, field, structs},
 };
@@ -92,6 +93,29 @@ pub(crate) const UPDATE_RAFT_VOTER: Schema = Schema {
                 field("MinSupportedVersion", Kind::Int16),
                 field("MaxSupportedVersion", Kind::Int16),
             ]),
+        ),
+    ],
+};
+
+pub(crate) const ASSIGN_REPLICAS_TO_DIRS: Schema = Schema {
+    fields: &[
+        field("BrokerId", Kind::Int32),
+        field("BrokerEpoch", Kind::Int64),
+        structs::<assign_replicas_to_dirs_request::DirectoryData>(
+            "Directories",
+            &[
+                field("Id", Kind::Uuid),
+                structs::<assign_replicas_to_dirs_request::TopicData>(
+                    "Topics",
+                    &[
+                        field("TopicId", Kind::Uuid),
+                        structs::<assign_replicas_to_dirs_request::PartitionData>(
+                            "Partitions",
+                            &[field("PartitionIndex", Kind::Int32)],
+                        ),
+                    ],
+                ),
+            ],
         ),
     ],
 };
