@@ -13,6 +13,7 @@ mod machine;
 mod node;
 pub mod shard;
 mod signals;
+mod sys;
 
 pub use clock::Clock;
 pub use machine::Machine;

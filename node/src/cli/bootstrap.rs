@@ -278,13 +278,7 @@ pub(super) fn block_on<T>(
 
 /// Draws what jitter and partitioner are fed with.
 fn seed() -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    let mut filled = 0;
-    while filled < bytes.len() {
-        let flags = rustix::rand::GetRandomFlags::empty();
-        filled += rustix::rand::getrandom(&mut bytes[filled..], flags)?;
-    }
-    Ok(u64::from_ne_bytes(bytes))
+    crate::sys::random().map(u64::from_ne_bytes)
 }
 
 /// How long the cluster is waited for when nothing else is asked for.

@@ -76,14 +76,16 @@ fn share_of(limit: usize, nodes: usize) -> usize {
 
 fn descriptors_max() -> usize {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
-        current: limit.maximum,
-        maximum: limit.maximum,
+    let raise = |current: &Option<u64>| {
+        let current = *current;
+        setrlimit(Resource::Nofile, Rlimit { current, ..limit }).is_ok()
     };
-    let current = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
-        Err(_) => limit.current,
-    };
+    // macOS reports no hard limit, but may reject a soft limit above OPEN_MAX.
+    let open_max = limit.current.map(|current| current.max(10_240));
+    let current = [limit.maximum, open_max]
+        .into_iter()
+        .find(raise)
+        .unwrap_or(limit.current);
     current.map_or(usize::MAX, |current| {
         usize::try_from(current).unwrap_or(usize::MAX)
     })

@@ -1,9 +1,12 @@
 //! One process per log directory.
 
 use std::{
-    fs::{self, File, OpenOptions, TryLockError},
+    collections::BTreeSet,
+    fs::{self, File, OpenOptions},
     io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
+    sync::Mutex,
 };
 
 use rustix::{
@@ -11,13 +14,44 @@ use rustix::{
     io::Errno,
 };
 
+use super::workers::locked;
+
 /// Name of the lock file in a log directory; Kafka's own, so that the two keep out of each other's folders.
 pub(crate) const LOCK_FILE: &str = ".lock";
 
 /// A log directory that this process alone uses; released when dropped or when the process ends in any way.
 #[derive(Debug)]
 pub(crate) struct DirLock {
+    // Dropped in this order, so that the file is closed before another node opens it.
     _file: File,
+    _claim: Claim,
+}
+
+/// Device and inode of the log directories in use by this process.
+static CLAIMED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
+
+/// Excludes the other nodes of this process, which an fcntl lock does not. An flock would, but on NFS the two conflict.
+#[derive(Debug)]
+struct Claim {
+    id: (u64, u64),
+    /// Keeps the inode number from being reused if the directory is removed.
+    _dir: File,
+}
+
+impl Claim {
+    fn take(dir: &Path) -> io::Result<Option<Self>> {
+        let dir = File::open(dir)?;
+        let metadata = dir.metadata()?;
+        let id = (metadata.dev(), metadata.ino());
+        let is_free = locked(&CLAIMED).insert(id);
+        Ok(is_free.then(|| Self { id, _dir: dir }))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        locked(&CLAIMED).remove(&self.id);
+    }
 }
 
 /// Why a log directory cannot be used.
@@ -68,34 +102,31 @@ impl DirLock {
             dir: dir.to_owned(),
             cause,
         })?;
+        let failed = |cause| LogDirError::Lock {
+            dir: dir.to_owned(),
+            cause,
+        };
+        let in_use = || LogDirError::InUse {
+            dir: dir.to_owned(),
+        };
+        // First, because closing any descriptor of the lock file releases this process's lock.
+        let claim = Claim::take(dir).map_err(failed)?.ok_or_else(in_use)?;
         let file = OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
             .open(dir.join(LOCK_FILE))
-            .map_err(|cause| LogDirError::Lock {
-                dir: dir.to_owned(),
-                cause,
-            })?;
-        match file.try_lock().and_then(|()| lock_as_kafka(&file)) {
-            Ok(()) => Ok(Self { _file: file }),
-            Err(TryLockError::WouldBlock) => Err(LogDirError::InUse {
-                dir: dir.to_owned(),
+            .map_err(failed)?;
+        // The kind of lock that Kafka takes.
+        match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Self {
+                _file: file,
+                _claim: claim,
             }),
-            Err(TryLockError::Error(cause)) => Err(LogDirError::Lock {
-                dir: dir.to_owned(),
-                cause,
-            }),
+            Err(Errno::AGAIN | Errno::ACCESS) => Err(in_use()),
+            Err(errno) => Err(failed(errno.into())),
         }
     }
-}
-
-/// Takes the kind of lock that Java does: it knows nothing of the other kind, which in turn keeps two holders within one process apart.
-fn lock_as_kafka(file: &File) -> Result<(), TryLockError> {
-    fcntl_lock(file, FlockOperation::NonBlockingLockExclusive).map_err(|error| match error {
-        Errno::AGAIN | Errno::ACCESS => TryLockError::WouldBlock,
-        error => TryLockError::Error(error.into()),
-    })
 }
 
 #[cfg(test)]
@@ -115,6 +146,15 @@ mod tests {
         drop(first);
         DirLock::take(&nested, &mut unsynced).unwrap();
         assert!(unsynced.is_empty(), "nothing was created");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn takes_no_flock_which_would_conflict_with_the_fcntl_lock_on_nfs() {
+        let dir = tempfile::tempdir().unwrap();
+        let _lock = DirLock::take(dir.path(), &mut Vec::new()).unwrap();
+        let file = File::open(dir.path().join(LOCK_FILE)).unwrap();
+        assert!(file.try_lock().is_ok());
     }
 
     #[test]

@@ -43,7 +43,6 @@ pub(crate) use {
     descriptors::{OpenFile, descriptors_share},
     fault::fault,
     range::OpenRange,
-    reading::fill_cached,
     workers::Done,
 };
 

@@ -1,16 +1,12 @@
 //! Reads for the core: at once where the page cache holds the bytes, by a worker where it does not.
 
-use std::{
-    fs::File,
-    io::{self, IoSliceMut},
-    time::Duration,
-};
+use std::{fs::File, io, time::Duration};
 
 use bytes::Bytes;
-use rustix::io::{Errno, ReadWriteFlags};
 use seedlog_core::storage::{FileId, OpId, OpResult};
 
 use super::{Files, workers::Job};
+use crate::sys::fill_cached;
 
 /// What this thread has read in its turn.
 #[derive(Debug, Default)]
@@ -118,37 +114,12 @@ impl Files {
     }
 }
 
-/// Fills a buffer from the page cache; `false` if some of the bytes are not there, or the file is shorter.
-pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<bool> {
-    if bytes.is_empty() {
-        return Ok(true);
-    }
-    loop {
-        let slices = &mut [IoSliceMut::new(bytes)];
-        return match rustix::io::preadv2(file, slices, at, ReadWriteFlags::NOWAIT) {
-            Ok(count) => Ok(count == bytes.len()),
-            Err(Errno::AGAIN) => Ok(false),
-            Err(Errno::INTR) => continue,
-            // A file system that cannot say what it has cached: small reads are worth the risk of a wait.
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) if bytes.len() <= BLIND_READ_BYTES_MAX => {
-                let count = rustix::io::pread(file, &mut *bytes, at)?;
-                Ok(count == bytes.len())
-            }
-            Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
-            Err(errno) => Err(errno.into()),
-        };
-    }
-}
-
 /// Larger reads always go to a worker, even if the page cache holds them: copying this much takes a fifth of a millisecond, for
 /// which a thread may well be woken instead. What consumers ask for at a time, a mebibyte and a little more, does not need one.
 const INLINE_READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The largest read that is tried without asking how long the file is, into memory of its own.
 const SMALL_READ_BYTES_MAX: usize = 16 * 1024;
-
-/// The largest read done without knowing whether it blocks.
-const BLIND_READ_BYTES_MAX: usize = 16 * 1024;
 
 /// After so many bytes somebody looks at the clock: to copy and check them takes a few tenths of a millisecond.
 const UNSEEN_BYTES_MAX: usize = 1024 * 1024;

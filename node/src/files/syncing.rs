@@ -2,14 +2,13 @@
 
 use std::{collections::HashSet, fs::File, io, sync::Arc};
 
-use rustix::fs::{Advice, fadvise};
 use seedlog_core::storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget};
 
 use super::{
     Files, descriptors::OpenFile, fault::fault, places::Place, sync_set::SyncSet, table::Access,
     workers::Job,
 };
-use crate::shard::READ_BYTES;
+use crate::{shard::READ_BYTES, sys};
 
 /// What a sync makes durable.
 #[derive(Debug, Default)]
@@ -164,8 +163,7 @@ fn begin_writing(file: &File) {
         .metadata()
         .is_ok_and(|metadata| metadata.len() <= SMALL_BYTES)
     {
-        // The sync that follows writes what this does not.
-        let _ = fadvise(file, 0, None, Advice::DontNeed);
+        sys::start_writeback(file);
     }
 }
 

@@ -7,11 +7,13 @@ use std::{
 };
 
 use bytes::{Buf, Bytes};
-use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use seedlog_core::storage::{FileId, FileRange, Frame, Part, StorageFault};
 use tokio::{io::Interest, net::TcpStream};
 
-use crate::files::{Files, OpenFile, OpenRange, fault, fill_cached};
+use crate::{
+    files::{Files, OpenFile, OpenRange, fault},
+    sys::{self, fill_cached},
+};
 
 /// What was promised to a connection and not yet sent.
 #[derive(Debug, Default)]
@@ -175,14 +177,8 @@ impl Outbound {
                 }
             }
         }
-        let flags = if more {
-            SendFlags::NOSIGNAL | SendFlags::MORE
-        } else {
-            SendFlags::NOSIGNAL
-        };
         let sent = stream.try_io(Interest::WRITABLE, || {
-            let mut control = SendAncillaryBuffer::default();
-            Ok(sendmsg(stream, &slices[..count], &mut control, flags)?)
+            sys::send(stream, &slices[..count], more)
         })?;
         self.advance(sent);
         Ok(sent)
@@ -240,24 +236,21 @@ impl Outbound {
         }
         let unreadable =
             |range: &OpenRange, error: &io::Error| Flushed::Unreadable(range.id, fault(error));
-        let chunk = range.left.min(CHUNK_BYTES);
+        let is_large = range.left > COPIED_BYTES_MAX;
+        let chunk = match usize::try_from(range.warm_up_to.saturating_sub(range.at)) {
+            // After a partial send, the rest of the chunk needs no second read by a worker.
+            Ok(warm) if warm > 0 && is_large => warm,
+            _ => range.left.min(CHUNK_BYTES),
+        };
         let chunk_end = range
             .at
             .saturating_add(u64::try_from(chunk).unwrap_or(u64::MAX));
         let is_warm = chunk_end <= range.warm_up_to;
-        let is_large = range.left > COPIED_BYTES_MAX;
         if is_large
             && (is_warm || is_cached(range, chunk).map_err(|error| unreadable(range, &error))?)
         {
-            let mut at = range.at;
             let sent = stream.try_io(Interest::WRITABLE, || {
-                let count = chunk.min(share);
-                Ok(rustix::fs::sendfile(
-                    stream,
-                    &**range.source,
-                    Some(&mut at),
-                    count,
-                )?)
+                sys::send_file(stream, &range.source, range.at, chunk.min(share))
             });
             return match sent {
                 Ok(0) => Err(unreadable(range, &io::ErrorKind::UnexpectedEof.into())),

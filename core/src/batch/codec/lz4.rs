@@ -7,7 +7,8 @@ use lz4_flex::block::{
     compress_into, decompress_into, decompress_into_with_dict, get_maximum_output_size,
 };
 
-use super::xxh32::xxh32;
+use twox_hash::XxHash32;
+
 use super::{CodecError, Framing};
 use crate::batch::header::CompressionType;
 
@@ -71,7 +72,7 @@ pub(super) fn decompress(
         }
         let (data, after) = rest.split_at_checked(length).ok_or(CORRUPT)?;
         rest = after;
-        if frame.block_checksums && take_u32(&mut rest) != Some(xxh32(data)) {
+        if frame.block_checksums && take_u32(&mut rest) != Some(XxHash32::oneshot(0, data)) {
             return Err(CORRUPT);
         }
         let room = limit - out.len();
@@ -137,7 +138,8 @@ impl FrameHeader {
         if self.linked || (self.content_checksum && rest.len() < 4) {
             return Framing::Unsupported;
         }
-        let wrong_checksum = self.content_checksum && take_u32(&mut rest) != Some(xxh32(content));
+        let wrong_checksum =
+            self.content_checksum && take_u32(&mut rest) != Some(XxHash32::oneshot(0, content));
         let wrong_size = self
             .content_size
             .is_some_and(|size| usize::try_from(size) != Ok(content.len()));
@@ -171,7 +173,7 @@ impl FrameHeader {
 }
 
 fn header_checksum(descriptor: &[u8]) -> u8 {
-    let [_, second, ..] = xxh32(descriptor).to_le_bytes();
+    let [_, second, ..] = XxHash32::oneshot(0, descriptor).to_le_bytes();
     second
 }
 

@@ -6,7 +6,6 @@
 mod gzip;
 mod lz4;
 mod snappy;
-mod xxh32;
 mod zstandard;
 
 use std::{fmt, io::Read};
