@@ -132,6 +132,18 @@ impl Trio {
         }
     }
 
+    /// Starts Apache Kafka on every node instead.
+    pub fn start_kafka(&mut self, distribution: &Path) {
+        for node in &mut self.nodes {
+            node.process = Some(node.site.launch_kafka(distribution));
+        }
+        for address in self.addresses() {
+            self.wait_for("three Kafka brokers", || {
+                (Connection::open(address).ok()?.brokers().ok()? == 3).then_some(())
+            });
+        }
+    }
+
     fn process(&self, id: usize) -> &Process {
         let process = self.nodes[id - 1].process.as_ref();
         process.expect("the node runs")

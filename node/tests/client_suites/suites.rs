@@ -1,0 +1,112 @@
+//! Lists and runs the tests of each suite, one process per test.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    path::Path,
+    process::{Command, Stdio},
+};
+
+/// librdkafka's name for a cluster with `auto.create.topics.enable=false`.
+const NO_AUTO_CREATE: &str = "noautocreate";
+
+/// These tests change ACLs or broker configs, or expect to see no other test's groups.
+const ISOLATED: [&str; 4] = ["0081", "0109", "0115", "0119"];
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Case {
+    /// Tests with the same value share a cluster.
+    pub(crate) cluster: String,
+    /// `kgo/NAME` or `librdkafka/NUMBER`.
+    pub(crate) name: String,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Passed,
+    Skipped,
+    Failed,
+}
+
+/// Returns the tests that use a broker, ordered by cluster.
+pub(crate) fn cases(installed: &Path) -> Vec<Case> {
+    let read =
+        |file: &str| fs::read_to_string(installed.join(file)).expect("the suite is installed");
+    let mut cases = BTreeSet::new();
+    for name in read("kgo.tests").lines() {
+        cases.insert(Case {
+            cluster: "kgo".to_owned(),
+            name: format!("kgo/{name}"),
+        });
+    }
+    for entry in read("librdkafka/tests/test.c").split(" _TEST(") {
+        if !entry.starts_with('0') || entry.contains("TEST_F_LOCAL") {
+            continue;
+        }
+        let number = &entry[..4];
+        let cluster = match number {
+            _ if entry.contains(NO_AUTO_CREATE) => NO_AUTO_CREATE,
+            _ if ISOLATED.contains(&number) => number,
+            _ => "default",
+        };
+        cases.insert(Case {
+            cluster: cluster.to_owned(),
+            name: format!("librdkafka/{number}"),
+        });
+    }
+    cases.into_iter().collect()
+}
+
+impl Case {
+    pub(crate) fn auto_creates_topics(&self) -> bool {
+        self.cluster != NO_AUTO_CREATE
+    }
+
+    pub(crate) fn run(&self, installed: &Path, brokers: &str, log: &Path) -> Outcome {
+        let (suite, test) = self.name.split_once('/').expect("a name has two parts");
+        let mut command = Command::new("timeout");
+        command.args(["--signal=KILL", "1200"]);
+        let (line_start, verdict) = if suite == "kgo" {
+            command
+                .arg(installed.join("kgo"))
+                .args(["-test.v", "-test.run", &format!("^{test}$")])
+                .env("KGO_SEEDS", brokers)
+                .env("KGO_TEST_RECORDS", "20000");
+            ("--- ".to_owned(), "PASS")
+        } else {
+            let config = log.with_extension("conf");
+            fs::write(&config, format!("bootstrap.servers={brokers}\n"))
+                .expect("target/ is writable");
+            let scenario = if self.auto_creates_topics() {
+                "default"
+            } else {
+                NO_AUTO_CREATE
+            };
+            command
+                .current_dir(installed.join("librdkafka/tests"))
+                .arg(installed.join("build/tests/test-runner"))
+                .args(["-L", "-Q", "-V", "4.3.1", "-s", scenario])
+                // `CI` is the suite's mode for a shared machine.
+                .envs([("TESTS", test), ("BROKERS", brokers), ("CI", "true")])
+                .env("RDKAFKA_TEST_CONF", config)
+                .env("KAFKA_PATH", installed.join("kafka"));
+            (format!("| {test}_"), "PASSED")
+        };
+        let file = File::create(log).expect("target/ is writable");
+        command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone().expect("a free descriptor"))
+            .stderr(file);
+        let status = command.status().expect("the test starts");
+        let output = fs::read(log).expect("the log exists");
+        let output = String::from_utf8_lossy(&output);
+        let mut verdicts = output.lines().filter(|line| line.contains(&line_start));
+        if !status.success() || verdicts.clone().any(|line| line.contains("FAIL")) {
+            Outcome::Failed
+        } else if verdicts.any(|line| line.contains(verdict)) {
+            Outcome::Passed
+        } else {
+            Outcome::Skipped
+        }
+    }
+}
