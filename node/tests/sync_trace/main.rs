@@ -5,6 +5,7 @@
 //! since the last answer. Under `replicated` answers leave without any sync. The answers are read from the trace itself.
 
 mod lone_client;
+mod portable;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -66,7 +67,8 @@ fn main() {
     check_replicated(&site, &calls, &answers(&calls, &ports, "replicated"));
     lone_client::every_durable_response_follows_an_fsync();
     lone_client::replicated_response_needs_no_fsync_and_no_other_thread();
-    println!("4 passed, 0 failed");
+    portable::portable_io_serves_a_log_without_linux_calls();
+    println!("5 passed, 0 failed");
 }
 
 /// Produces on new connections, and hands back their ports with the topic.
