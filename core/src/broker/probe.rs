@@ -138,18 +138,18 @@ fn quorum(raft: &Raft) -> QuorumProbe {
 }
 
 fn of(partition: &Partition) -> PartitionProbe {
-    let log = partition.log().probe();
+    let log = partition.log();
     let assignment = partition.assignment();
     PartitionProbe {
         name: partition.name().clone(),
         topic_id: partition.topic_id(),
         rule: partition.settings().rule,
         state: partition.state(),
-        is_cutting: log.state == LogState::Opening,
-        start: log.start,
-        end: log.end,
-        written: log.written,
-        flushed: log.flushed,
+        is_cutting: log.state() == LogState::Opening,
+        start: log.start(),
+        end: log.end(),
+        written: log.written_end(),
+        flushed: log.flushed_end(),
         high_watermark: partition.high_watermark(),
         leader_epoch: partition.leader_epoch(),
         assigned_epoch: assignment.epoch,
@@ -165,7 +165,7 @@ fn of(partition: &Partition) -> PartitionProbe {
             .leadership()
             .map(Leadership::counted_ends)
             .unwrap_or_default(),
-        epochs: log.epochs,
+        epochs: log.epoch_entries().to_vec(),
     }
 }
 

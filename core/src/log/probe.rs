@@ -65,6 +65,10 @@ impl Log {
         }
     }
 
+    pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {
+        self.epochs.entries()
+    }
+
     /// Returns the state in brief.
     #[must_use]
     pub const fn state(&self) -> LogState {

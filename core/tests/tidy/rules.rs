@@ -19,7 +19,6 @@ pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     ("core/src/storage/contract.rs", 600),
     ("sim/src/cluster/node_side.rs", 650),
     ("sim/src/disk/device.rs", 550),
-    ("sim/src/disk/mod.rs", 550),
     ("sim/src/nemesis/mod.rs", 550),
     ("sim/src/toy.rs", 650),
 ];

@@ -18,6 +18,10 @@ impl Checker for AckHonest {
         "AckHonest"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, .. } = seen else {
             return;

@@ -20,6 +20,10 @@ impl Checker for AlterPartitionClears {
         "AlterPartitionClears"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, _ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {

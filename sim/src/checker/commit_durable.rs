@@ -51,6 +51,10 @@ impl Checker for CommitDurable {
         "CommitDurable"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => {
@@ -234,14 +238,14 @@ fn acknowledged(
 }
 
 fn find(disk: &Disk, folder: &str, offset: i64) -> Option<BatchMark> {
-    let segments = disk.segments(folder);
-    let mut marks = segments
-        .iter()
-        .rev()
-        .flat_map(|segment| disk.batches(*segment));
-    marks
-        .find(|mark| mark.base <= offset && offset <= mark.last)
-        .copied()
+    disk.segments_in(folder).rev().find_map(|segment| {
+        let marks = disk.batches(segment);
+        marks
+            .iter()
+            .rev()
+            .find(|mark| mark.base <= offset && offset <= mark.last)
+            .copied()
+    })
 }
 
 #[cfg(test)]

@@ -21,6 +21,10 @@ impl Checker for CommitRule {
         "CommitRule"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let (node, probe, disk) = match seen {
             Seen::Node { node, change, disk } => {

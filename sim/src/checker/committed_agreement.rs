@@ -24,6 +24,10 @@ impl Checker for CommittedAgreement {
         "CommittedAgreement"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => {

@@ -41,6 +41,10 @@ impl Checker for HwMonotonicView {
         "HWMonotonicView"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Note { note, cause, .. } => {

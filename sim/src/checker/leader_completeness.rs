@@ -25,6 +25,10 @@ impl Checker for LeaderCompleteness {
         "LeaderCompleteness"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, disk } = seen else {
             return;

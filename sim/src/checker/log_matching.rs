@@ -14,6 +14,10 @@ impl Checker for LogMatching {
         "LogMatching"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, .. } = seen else {
             return;

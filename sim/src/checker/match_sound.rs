@@ -29,6 +29,10 @@ impl Checker for MatchSound {
         "MatchSound"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Node { node, change, disk } => {

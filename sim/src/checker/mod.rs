@@ -5,18 +5,14 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use seedlog_core::{
-    event::Event,
-    ids::{TopicPartition, Uuid},
-};
+use seedlog_core::event::Event;
 
 pub(crate) use self::application::ApplicationCheckers;
-use self::application::Context;
+pub use self::jury::Jury;
 use crate::{
-    application::Observation,
     disk::{DamageDone, Disk, Loss},
     ghost::{Ghost, LogView},
-    history::{Note, Place},
+    history::Note,
     node::Probe,
     time::SimTime,
 };
@@ -42,6 +38,7 @@ mod hw_monotonic_view;
 mod hw_sound;
 mod identity_rule;
 mod inconsistent_offsets;
+mod jury;
 mod leader_completeness;
 mod linear_read;
 mod log_matching;
@@ -55,6 +52,7 @@ mod no_livelock;
 mod no_panic;
 mod pipeline_order;
 mod poll_order;
+mod probe_diff;
 mod produce_answered;
 mod quorum_completeness;
 mod quorum_superset;
@@ -216,6 +214,11 @@ pub struct Moment {
 pub trait Checker: fmt::Debug {
     /// Returns its name in the catalogue.
     fn name(&self) -> &'static str;
+
+    /// Whether a [`Seen::Probe`] may omit the replicas that have not changed, and be skipped if nothing has.
+    fn is_incremental(&self) -> bool {
+        false
+    }
     /// Looks at one thing that happened; the ghost knows of it already.
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>);
     /// Judges the whole run, after the drain.
@@ -315,110 +318,6 @@ impl<'a> Verdict<'a> {
             promised,
             seen,
         }
-    }
-}
-
-/// All checkers of a run, and what they found.
-#[derive(Debug)]
-pub struct Jury {
-    ghost: Ghost,
-    checkers: Vec<Box<dyn Checker>>,
-    applications: ApplicationCheckers,
-    findings: Findings,
-}
-
-impl Jury {
-    /// Seats checkers.
-    #[must_use]
-    pub fn new(ghost: Ghost, checkers: Vec<Box<dyn Checker>>) -> Self {
-        Self {
-            ghost,
-            checkers,
-            applications: ApplicationCheckers::new(Vec::new(), false),
-            findings: Findings::default(),
-        }
-    }
-
-    pub(crate) fn with_applications(mut self, applications: ApplicationCheckers) -> Self {
-        self.applications = applications;
-        self
-    }
-
-    /// Shows the application checkers an observation. They also decide when a run ends, so they follow it even with checkers off.
-    pub(crate) fn observe(
-        &mut self,
-        moment: Moment,
-        client: usize,
-        observation: &Observation,
-        cause: Option<&Cause<'_>>,
-    ) {
-        let discarded = &mut Findings::default();
-        let findings = if self.checkers.is_empty() {
-            discarded
-        } else {
-            &mut self.findings
-        };
-        if let Observation::Mismatch(mismatch) = observation {
-            let verdict = &mut Verdict::new(mismatch.audit.name(), moment, findings);
-            return exemptions::judge_mismatch(&self.ghost, mismatch, verdict);
-        }
-        let mut context = Context {
-            ghost: &self.ghost,
-            moment,
-            findings,
-        };
-        self.applications
-            .observe(&mut context, client, observation, cause);
-    }
-
-    pub(crate) fn have_groups_settled(&self, now: SimTime) -> bool {
-        self.applications.have_settled(&self.ghost, now)
-    }
-
-    /// Shows them what happened.
-    pub fn see(&mut self, moment: Moment, seen: &Seen<'_>) {
-        self.ghost.see(moment.at, seen);
-        if self.ghost.is_over(seen) {
-            return;
-        }
-        for checker in &mut self.checkers {
-            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
-            checker.see(&self.ghost, seen, &mut verdict);
-        }
-    }
-
-    /// Asks them for their judgement of the whole run.
-    pub fn judge(&mut self, moment: Moment) {
-        for checker in &mut self.checkers {
-            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
-            checker.judge(&self.ghost, &mut verdict);
-        }
-        self.applications.judge(&mut Context {
-            ghost: &self.ghost,
-            moment,
-            findings: &mut self.findings,
-        });
-    }
-
-    /// Returns what they found so far.
-    #[must_use]
-    pub const fn findings(&self) -> &Findings {
-        &self.findings
-    }
-
-    pub(crate) const fn ghost_mut(&mut self) -> &mut Ghost {
-        &mut self.ghost
-    }
-
-    /// Returns what they share.
-    #[must_use]
-    pub const fn ghost(&self) -> &Ghost {
-        &self.ghost
-    }
-
-    /// Finds the place of a partition that somebody names beside its topic's id.
-    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
-        self.ghost.admit(named, topic_id)
     }
 }
 

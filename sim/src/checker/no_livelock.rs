@@ -27,6 +27,10 @@ impl Checker for NoLivelock {
         "NoLivelock"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         if self.told || ghost.phase().0 < Phase::Settle || ghost.is_beyond_any() {
             return;

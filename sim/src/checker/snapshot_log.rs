@@ -20,6 +20,10 @@ impl Checker for SnapshotLog {
         "SnapshotLog"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, disk } = seen else {
             return;

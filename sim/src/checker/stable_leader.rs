@@ -23,6 +23,10 @@ impl Checker for StableLeader {
         "StableLeader"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { probe, .. } = seen else {
             return;

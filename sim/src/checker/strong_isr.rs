@@ -17,6 +17,10 @@ impl Checker for StrongIsr {
         "StrongIsr"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { probe, .. } = seen else {
             return;

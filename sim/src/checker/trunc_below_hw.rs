@@ -17,6 +17,10 @@ impl Checker for TruncBelowHw {
         "TruncBelowHW"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {

@@ -26,6 +26,10 @@ impl Checker for TruncConverges {
         "TruncConverges"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, _ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {

@@ -26,6 +26,10 @@ impl Checker for UncleanExclusion {
         "UncleanExclusion"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, .. } = seen else {
             return;

@@ -34,6 +34,10 @@ impl Checker for VoteOnce {
         "VoteOnce"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             // What a start has not read yet is no vote.

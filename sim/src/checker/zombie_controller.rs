@@ -54,6 +54,10 @@ impl Checker for ZombieController {
         "ZombieController"
     }
 
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let (node, probe) = match seen {
             Seen::Probe { node, probe, .. } => (*node, *probe),

@@ -374,12 +374,8 @@ impl Cluster {
         self.place_probe(node);
         self.trace.sample(self.moment(), node, &self.probe);
         let moment = self.moment();
-        let seen = Seen::Probe {
-            node,
-            probe: &self.probe,
-            disk: &self.hosts[node].device.disk,
-        };
-        self.jury.see(moment, &seen);
+        self.jury
+            .see_step(moment, node, &self.probe, &self.hosts[node].device.disk);
     }
 
     pub(super) fn arm(&mut self, node: usize) {

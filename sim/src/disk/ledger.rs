@@ -2,7 +2,7 @@
 //!
 //! The broker never sees this. It is the truth against which its promises are measured.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::tree::{InodeId, Tree};
 use crate::{batch::BatchHeader, digest::Digest};
@@ -32,6 +32,7 @@ pub struct BatchMark {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ledger {
     files: BTreeMap<InodeId, Vec<BatchMark>>,
+    unsynced: BTreeSet<InodeId>,
 }
 
 impl Ledger {
@@ -47,6 +48,7 @@ impl Ledger {
         let Some(bytes) = tree.file(id).map(|content| content.bytes()) else {
             return;
         };
+        self.unsynced.insert(id);
         let marks = self.files.entry(id).or_default();
         let kept = marks.partition_point(|mark| mark.end <= from && mark.end <= bytes.len());
         let before = marks.split_off(kept);
@@ -63,10 +65,15 @@ impl Ledger {
 
     /// Stamps what became durable in a file by a sync of it or of a folder above it.
     pub(super) fn synced(&mut self, tree: &Tree, id: InodeId, step: u64) {
-        let Some(marks) = self.files.get_mut(&id) else {
+        let marks = self
+            .files
+            .get_mut(&id)
+            .filter(|marks| marks.last().is_some_and(|mark| mark.durable.is_none()));
+        let Some(marks) = marks.filter(|_| tree.inode(id).is_some()) else {
+            self.unsynced.remove(&id);
             return;
         };
-        if marks.last().is_none_or(|mark| mark.durable.is_some()) || !tree.is_linked_durably(id) {
+        if !tree.is_linked_durably(id) {
             return;
         }
         let prefix = tree.file(id).map_or(0, |content| content.synced_prefix());
@@ -110,9 +117,9 @@ impl Ledger {
         self.files.get(&id).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the log files known.
-    pub(super) fn files(&self) -> impl Iterator<Item = InodeId> + '_ {
-        self.files.keys().copied()
+    /// Returns the log files whose last batch may not be durable.
+    pub(super) fn unsynced(&self) -> impl Iterator<Item = InodeId> + '_ {
+        self.unsynced.iter().copied()
     }
 }
 

@@ -18,6 +18,7 @@ mod device;
 mod file;
 mod lane;
 mod ledger;
+mod segments;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -141,17 +142,6 @@ impl Disk {
         self.ledger.marks(id)
     }
 
-    /// Returns the log segments in a folder, in order of their names.
-    #[must_use]
-    pub fn segments(&self, folder: &str) -> Vec<InodeId> {
-        let mut found = Vec::new();
-        for entries in self.tree.folders(folder) {
-            let logs = entries.iter().filter(|(name, _)| Ledger::is_log(name));
-            found.extend(logs.map(|(_, id)| *id));
-        }
-        found
-    }
-
     /// The process died: open files are forgotten, the cache stays.
     pub fn crash(&mut self) {
         self.handles.clear();
@@ -231,7 +221,7 @@ impl Disk {
             }
         }
         if !scope.dirs.is_empty() {
-            touched = self.ledger.files().collect();
+            touched = self.ledger.unsynced().collect();
         }
         for id in touched {
             self.ledger.synced(&self.tree, id, self.step);

@@ -49,6 +49,8 @@ pub(super) struct Tree {
     inodes: BTreeMap<InodeId, Inode>,
     next: u32,
     edits: Vec<Edit>,
+    /// Inodes that may have lost their name. Only these can be freed.
+    relinked: BTreeSet<InodeId>,
 }
 
 impl Tree {
@@ -57,6 +59,7 @@ impl Tree {
             inodes: BTreeMap::new(),
             next: ROOTS,
             edits: Vec::new(),
+            relinked: BTreeSet::new(),
         };
         for dir in 0..log_dirs {
             tree.inodes
@@ -105,7 +108,10 @@ impl Tree {
     }
 
     /// Finds a folder by its path, in each log directory that has it.
-    pub(super) fn folders(&self, path: &str) -> impl Iterator<Item = &BTreeMap<String, InodeId>> {
+    pub(super) fn folders(
+        &self,
+        path: &str,
+    ) -> impl DoubleEndedIterator<Item = &BTreeMap<String, InodeId>> {
         let roots = self.inodes.range(..InodeId(ROOTS)).map(|(id, _)| *id);
         roots.filter_map(move |mut at| {
             for name in path.split('/').filter(|name| !name.is_empty()) {
@@ -169,6 +175,7 @@ impl Tree {
             },
             Some(Body::File(_)) | None => None,
         };
+        self.relinked.extend(before.into_iter().chain(target));
         if let Some(old) = before.and_then(|id| self.inodes.get_mut(&id))
             && old
                 .parent
@@ -311,18 +318,23 @@ impl Tree {
             .flat_map(|edit| &edit.items)
             .filter_map(|item| item.before)
             .collect();
-        loop {
-            let before = self.inodes.len();
-            let alive: BTreeSet<InodeId> = self.inodes.keys().copied().collect();
-            self.inodes.retain(|id, inode| {
-                let linked = inode
-                    .parent
-                    .as_ref()
-                    .is_some_and(|(dir, _)| alive.contains(dir));
-                linked || inode.handles > 0 || kept.contains(id) || inode.is_root(*id)
-            });
-            if self.inodes.len() == before {
-                break;
+        let mut candidates = std::mem::take(&mut self.relinked);
+        while let Some(id) = candidates.pop_first() {
+            let Some(inode) = self.inodes.get(&id) else {
+                continue;
+            };
+            if inode
+                .parent
+                .as_ref()
+                .is_some_and(|(dir, _)| self.inodes.contains_key(dir))
+            {
+                continue;
+            }
+            if inode.handles > 0 || kept.contains(&id) {
+                self.relinked.insert(id);
+            } else if let Some(Body::Dir(entries)) = self.inodes.remove(&id).map(|inode| inode.body)
+            {
+                candidates.extend(entries.into_values());
             }
         }
     }

@@ -224,6 +224,13 @@ impl Copies {
 
     /// Returns one past the last offset that was committed under the leader of an epoch or an earlier one.
     pub(super) fn end_under(&self, epoch: Epoch) -> i64 {
+        if self
+            .committed
+            .last()
+            .is_some_and(|batch| batch.under <= epoch)
+        {
+            return self.end();
+        }
         let count = self.committed.partition_point(|batch| batch.under <= epoch);
         self.committed[..count]
             .last()
@@ -392,7 +399,7 @@ impl SafeEnds {
 pub fn safe_ends(disk: &Disk, folder: &str) -> SafeEnds {
     let mut ends = SafeEnds::default();
     let mut is_durable = true;
-    for segment in disk.segments(folder) {
+    for segment in disk.tail_segments(folder) {
         let marks = disk.batches(segment);
         let Some(last) = marks.last() else { continue };
         ends.written = last.last + 1;

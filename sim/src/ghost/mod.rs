@@ -64,7 +64,7 @@ pub fn view(places: &Places, disk: &Disk) -> LogView {
 #[must_use]
 pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
     let mut found = Vec::new();
-    for segment in disk.segments(folder).into_iter().rev() {
+    for segment in disk.segments_in(folder).rev() {
         let marks = disk.batches(segment);
         let first = marks.partition_point(|mark| mark.last < from);
         found.extend(marks[first..].iter().rev().copied());
@@ -183,7 +183,7 @@ impl Ghost {
             }
             Seen::Event { node, event } => self.event(at, *node, event),
             Seen::Node { node, change, disk } => self.changed(at, *node, change, disk),
-            Seen::Probe { node, probe, disk } => self.probe(at, *node, probe, disk),
+            Seen::Probe { node, probe, disk } => self.probe(at, *node, probe, probe, disk),
         }
     }
 
@@ -321,19 +321,27 @@ impl Ghost {
         &self.known[place.0].unclean
     }
 
-    fn probe(&mut self, at: SimTime, node: usize, probe: &Probe, disk: &Disk) {
+    /// `changes` is `probe` without the replicas that are as they were.
+    pub(crate) fn probe(
+        &mut self,
+        at: SimTime,
+        node: usize,
+        probe: &Probe,
+        changes: &Probe,
+        disk: &Disk,
+    ) {
         if !self.beyond.contains(&node) {
             self.hear_metadata(at, probe.committed_metadata, disk);
         }
         let read = &mut self.health.of_mut(node).metadata_end;
         *read = probe.committed_metadata.max(*read);
-        for assigned in &probe.assigned {
+        for assigned in &changes.assigned {
             if let Some(place) = self.places.place(&assigned.partition) {
                 let epochs = (assigned.partition_epoch, assigned.epoch);
                 self.see_in_sync(place, epochs, &assigned.isr);
             }
         }
-        for partition in &probe.partitions {
+        for partition in &changes.partitions {
             let Some(place) = partition.place.filter(|_| !partition.offline) else {
                 continue;
             };

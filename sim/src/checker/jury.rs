@@ -1,0 +1,141 @@
+//! Passes everything that happens to the reference model and then to each checker.
+
+use seedlog_core::ids::{TopicPartition, Uuid};
+
+use super::{
+    ApplicationCheckers, Cause, Checker, Findings, Moment, Seen, Verdict, application::Context,
+    exemptions, probe_diff::ProbeDiff,
+};
+use crate::{
+    application::Observation, disk::Disk, ghost::Ghost, history::Place, node::Probe, time::SimTime,
+};
+
+/// All checkers of a run, and what they found.
+#[derive(Debug)]
+pub struct Jury {
+    ghost: Ghost,
+    checkers: Vec<Box<dyn Checker>>,
+    applications: ApplicationCheckers,
+    findings: Findings,
+    diff: ProbeDiff,
+}
+
+impl Jury {
+    /// Seats checkers.
+    #[must_use]
+    pub fn new(ghost: Ghost, checkers: Vec<Box<dyn Checker>>) -> Self {
+        Self {
+            ghost,
+            checkers,
+            applications: ApplicationCheckers::new(Vec::new(), false),
+            findings: Findings::default(),
+            diff: ProbeDiff::default(),
+        }
+    }
+
+    pub(crate) fn with_applications(mut self, applications: ApplicationCheckers) -> Self {
+        self.applications = applications;
+        self
+    }
+
+    /// Shows the application checkers an observation. They also decide when a run ends, so they follow it even with checkers off.
+    pub(crate) fn observe(
+        &mut self,
+        moment: Moment,
+        client: usize,
+        observation: &Observation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        let discarded = &mut Findings::default();
+        let findings = if self.checkers.is_empty() {
+            discarded
+        } else {
+            &mut self.findings
+        };
+        if let Observation::Mismatch(mismatch) = observation {
+            let verdict = &mut Verdict::new(mismatch.audit.name(), moment, findings);
+            return exemptions::judge_mismatch(&self.ghost, mismatch, verdict);
+        }
+        let mut context = Context {
+            ghost: &self.ghost,
+            moment,
+            findings,
+        };
+        self.applications
+            .observe(&mut context, client, observation, cause);
+    }
+
+    pub(crate) fn have_groups_settled(&self, now: SimTime) -> bool {
+        self.applications.have_settled(&self.ghost, now)
+    }
+
+    /// Shows them what happened.
+    pub fn see(&mut self, moment: Moment, seen: &Seen<'_>) {
+        self.diff.see(seen);
+        self.ghost.see(moment.at, seen);
+        if self.ghost.is_over(seen) {
+            return;
+        }
+        for checker in &mut self.checkers {
+            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            checker.see(&self.ghost, seen, &mut verdict);
+        }
+    }
+
+    /// Shows them a broker's state after a step; incremental checkers get only the changes.
+    pub(crate) fn see_step(&mut self, moment: Moment, node: usize, probe: &Probe, disk: &Disk) {
+        let changes = self.diff.changes(&self.ghost, node, probe);
+        if let Some(changes) = changes {
+            self.ghost.probe(moment.at, node, probe, changes, disk);
+        }
+        for checker in &mut self.checkers {
+            let shown = if checker.is_incremental() {
+                changes
+            } else {
+                Some(probe)
+            };
+            if let Some(probe) = shown {
+                let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+                checker.see(
+                    &self.ghost,
+                    &Seen::Probe { node, probe, disk },
+                    &mut verdict,
+                );
+            }
+        }
+    }
+
+    /// Asks them for their judgement of the whole run.
+    pub fn judge(&mut self, moment: Moment) {
+        for checker in &mut self.checkers {
+            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            checker.judge(&self.ghost, &mut verdict);
+        }
+        self.applications.judge(&mut Context {
+            ghost: &self.ghost,
+            moment,
+            findings: &mut self.findings,
+        });
+    }
+
+    /// Returns what they found so far.
+    #[must_use]
+    pub const fn findings(&self) -> &Findings {
+        &self.findings
+    }
+
+    pub(crate) const fn ghost_mut(&mut self) -> &mut Ghost {
+        &mut self.ghost
+    }
+
+    /// Returns what they share.
+    #[must_use]
+    pub const fn ghost(&self) -> &Ghost {
+        &self.ghost
+    }
+
+    /// Finds the place of a partition that somebody names beside its topic's id.
+    pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
+        self.ghost.admit(named, topic_id)
+    }
+}
