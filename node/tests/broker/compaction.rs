@@ -147,6 +147,50 @@ fn archived_compacted_log_opens_under_the_delete_policy_even_in_mid_swap() {
     }
 }
 
+/// The first release cannot read a compacted log, and a rollback is allowed until finalization.
+#[test]
+fn compaction_starts_only_when_the_upgrade_is_finalized() {
+    let dir = paths::temp_dir();
+    let site = Site::standalone(&dir.path().join("stopped"), "log.cleaner.backoff.ms=50\n");
+    let archive = paths::workspace().join("node/tests/broker/formats/level-1.tar.gz");
+    let unpacked = Command::new("tar")
+        .arg("-xzf")
+        .arg(archive)
+        .current_dir(&dir)
+        .status();
+    assert!(unpacked.unwrap().success());
+    let broker = site.start();
+    let mut client = Connection::to(broker.address());
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("max.compaction.lag.ms", "1"),
+    ];
+    assert_eq!(client.create_topic("table", 1, &configs).unwrap(), 0);
+    client.await_topic("table");
+    let mut builder = BatchBuilder::new(Compression::None);
+    let record = NewRecord {
+        timestamp: 1_700_000_000_000,
+        key: Some(b"a"),
+        value: Some(b"1"),
+        headers: &[],
+    };
+    builder.append(&record).unwrap();
+    builder.append(&record).unwrap();
+    client
+        .produce("table", -1, &[(0, builder.build().unwrap().to_vec())])
+        .unwrap();
+    thread::sleep(Duration::from_secs(1));
+    assert_eq!(offsets(&mut client, "table"), [0, 1]);
+
+    let upgrade = Command::new(paths::binary())
+        .args(["cluster", "upgrade", "-b", &broker.address().to_string()])
+        .output();
+    assert!(upgrade.unwrap().status.success());
+    until("compaction", || {
+        (offsets(&mut client, "table") == [1]).then_some(())
+    });
+}
+
 fn name() -> KafkaString {
     "app".to_owned().into()
 }

@@ -24,7 +24,8 @@ const TIMEOUT_MS: u64 = 60_000;
 /// Produce versions.
 const V1: i16 = 10;
 const V2: i16 = 12;
-const PROPERTIES: [(&str, &str); 6] = [
+const PROPERTIES: [(&str, &str); 7] = [
+    ("group.initial.rebalance.delay.ms", "0"),
     ("offsets.topic.replication.factor", "1"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.replication.factor", "1"),

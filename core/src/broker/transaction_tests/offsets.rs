@@ -136,3 +136,38 @@ fn offset_committed_once_survives_compaction_and_a_restart() {
     );
     assert_eq!(host.state("a").unwrap(), "CompleteAbort");
 }
+
+#[test]
+fn marker_resolves_pending_offsets_during_a_rebalance() {
+    for (is_commit, expected) in [(true, 5), (false, -1)] {
+        let mut host = broker();
+        let a = host.init("a");
+        commit(&mut host, 5, a, "orders", 5).unwrap();
+        // The member never sends SyncGroup, so the rebalance does not end.
+        let protocol =
+            join_group_request::JoinGroupRequestProtocol::default().with_name(text("range"));
+        let join = JoinGroupRequestData {
+            group_id: text("g"),
+            session_timeout_ms: 45_000,
+            rebalance_timeout_ms: 45_000,
+            protocol_type: text("consumer"),
+            protocols: vec![protocol],
+            ..Default::default()
+        };
+        assert_eq!(host.ask(3, &join).error_code, 0);
+        assert_eq!(
+            fetch(&mut host, "orders", true),
+            Err(ErrorCode::UnstableOffsetCommit)
+        );
+        host.end(V2, a, is_commit).unwrap();
+        assert_eq!(fetch(&mut host, "orders", true), Ok(expected));
+        let described = host.ask(
+            5,
+            &DescribeGroupsRequestData::default().with_groups(vec![text("g")]),
+        );
+        assert_eq!(
+            described.groups[0].group_state.as_str(),
+            "CompletingRebalance"
+        );
+    }
+}
