@@ -159,14 +159,17 @@ impl Site {
 
     /// Starts Apache Kafka, on a folder that is formatted for it first, and does not wait for it.
     pub fn launch_kafka(&self, distribution: &Path) -> Process {
+        self.launch_kafka_with(
+            distribution,
+            &["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"],
+        )
+    }
+
+    /// Like [`Self::launch_kafka`], with other JVM options than those for a quick start.
+    pub fn launch_kafka_with(&self, distribution: &Path, options: &[&str]) -> Process {
         let java = || {
             let mut command = Command::new("java");
-            command.args([
-                "-Xmx512m",
-                "-XX:+UseSerialGC",
-                "-XX:TieredStopAtLevel=1",
-                "-cp",
-            ]);
+            command.args(options).arg("-cp");
             command
                 .arg(distribution.join("jars/*"))
                 .stdin(Stdio::null())

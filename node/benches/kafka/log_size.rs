@@ -1,0 +1,45 @@
+//! Fetch latency at scattered offsets of one partition, as its log grows from 1 GB to 20 GB.
+
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use seedlog_test_support::raw::{self, Batch, Connection};
+
+use crate::{cluster::Cluster, report::sorted, workloads::Flush};
+
+const BATCH_BYTES: i32 = 64_000;
+const IN_FLIGHT: i64 = 25;
+const FETCHES: i64 = 2_000;
+
+pub(crate) fn run(cluster: &Cluster) {
+    println!("\n| Log | Fetch p50 ms | Fetch p99 ms |\n| --- | ---: | ---: |");
+    cluster.with_topic(1, Flush::Always, |topic| {
+        let mut connection = Connection::to(cluster.address);
+        connection.await_topic(topic);
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_millis() as i64;
+        let batch = [(0, Batch::of(&[vec![7; BATCH_BYTES as usize]], now).bytes)];
+        let mut end = 0;
+        for gigabytes in [1, 20] {
+            while end * i64::from(BATCH_BYTES) < gigabytes * 1_000_000_000 {
+                for _ in 0..IN_FLIGHT {
+                    connection.send_produce(topic, -1, &batch).unwrap();
+                }
+                for _ in 0..IN_FLIGHT {
+                    assert_eq!(raw::produced(&connection.receive().unwrap().1)[0].error, 0);
+                }
+                end += IN_FLIGHT;
+            }
+            let millis = sorted((0..FETCHES).map(|number| {
+                let offset = number * 2_654_435_761 % end;
+                let started = Instant::now();
+                let fetched = connection.fetch(topic, 0, offset, 0).unwrap();
+                assert_eq!(Batch::split(&fetched.records)[0].base_offset(), offset);
+                started.elapsed().as_secs_f64() * 1e3
+            }));
+            let [p50, p99] = [50, 99].map(|percent| millis[millis.len() * percent / 100]);
+            println!("| {gigabytes} GB | {p50:.2} | {p99:.2} |");
+        }
+    });
+}

@@ -1,0 +1,147 @@
+//! What is measured.
+
+use crate::load::Sample;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Flush {
+    Never,
+    Always,
+}
+
+/// The flush policies of Seedlog and Kafka in one comparison.
+pub(crate) struct Policy {
+    pub(crate) name: &'static str,
+    pub(crate) flush: [Flush; 2],
+}
+
+const NO_FSYNC: Policy = Policy {
+    name: "no fsync",
+    flush: [Flush::Never; 2],
+};
+const FSYNC: Policy = Policy {
+    name: "both fsync",
+    flush: [Flush::Always; 2],
+};
+const DEFAULTS: Policy = Policy {
+    name: "defaults",
+    flush: [Flush::Always, Flush::Never],
+};
+
+pub(crate) struct Metric {
+    pub(crate) unit: &'static str,
+    pub(crate) of: fn(&Sample) -> f64,
+}
+
+pub(crate) const THROUGHPUT: Metric = Metric {
+    unit: "MB/s",
+    of: |sample| sample.bytes / 1e6 / sample.seconds,
+};
+const CPU: Metric = Metric {
+    unit: "CPU s/GB",
+    of: |sample| sample.cpu_per_unit() * 1e9,
+};
+const RSS: Metric = Metric {
+    unit: "RSS MiB",
+    of: |sample| sample.rss_mib,
+};
+const P50: Metric = Metric {
+    unit: "p50 ms",
+    of: |sample| sample.quantile(0.5),
+};
+const P99: Metric = Metric {
+    unit: "p99 ms",
+    of: |sample| sample.quantile(0.99),
+};
+const P999: Metric = Metric {
+    unit: "p99.9 ms",
+    of: |sample| sample.quantile(0.999),
+};
+
+pub(crate) struct Workload {
+    pub(crate) name: &'static str,
+    /// Also the replication factor.
+    pub(crate) brokers: i16,
+    pub(crate) partitions: i32,
+    pub(crate) uses_tls: bool,
+    /// Flags of the load generator.
+    pub(crate) flags: &'static [&'static str],
+    pub(crate) policies: &'static [Policy],
+    pub(crate) metrics: &'static [Metric],
+}
+
+const BASE: Workload = Workload {
+    name: "",
+    brokers: 1,
+    partitions: 6,
+    uses_tls: false,
+    flags: &[],
+    policies: &[NO_FSYNC],
+    metrics: &[THROUGHPUT, CPU],
+};
+
+pub(crate) const WORKLOADS: &[Workload] = &[
+    Workload {
+        name: "Produce, 6 partitions",
+        policies: &[NO_FSYNC, FSYNC, DEFAULTS],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, 100 partitions",
+        partitions: 100,
+        policies: &[NO_FSYNC, FSYNC, DEFAULTS],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, 100-byte records",
+        flags: &["-size=100"],
+        metrics: &[THROUGHPUT, CPU, RSS],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, lz4",
+        flags: &["-codec=lz4"],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, zstd",
+        flags: &["-codec=zstd"],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, TLS",
+        uses_tls: true,
+        ..BASE
+    },
+    Workload {
+        name: "Consume",
+        flags: &["-mode=consume"],
+        ..BASE
+    },
+    Workload {
+        name: "Latency at 2,000 records/s",
+        flags: &["-mode=latency"],
+        policies: &[NO_FSYNC, DEFAULTS],
+        metrics: &[P50, P99, P999],
+        ..BASE
+    },
+    Workload {
+        name: "Transaction",
+        partitions: 2,
+        flags: &["-mode=commit"],
+        policies: &[NO_FSYNC, FSYNC],
+        metrics: &[P50],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, 1,000 partitions",
+        partitions: 1000,
+        policies: &[DEFAULTS],
+        ..BASE
+    },
+    Workload {
+        name: "Produce, three brokers",
+        brokers: 3,
+        policies: &[NO_FSYNC, DEFAULTS],
+        ..BASE
+    },
+];
