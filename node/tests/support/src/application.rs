@@ -169,7 +169,13 @@ impl Applications {
         command
     }
 
-    fn spawn(&self, name: &str, mut command: Command) -> Running {
+    /// The value of `bootstrap.servers`.
+    pub fn bootstrap(&self) -> &str {
+        &self.bootstrap
+    }
+
+    /// Starts any command, with its output in the log directory.
+    pub fn spawn(&self, name: &str, mut command: Command) -> Running {
         let number = self.started.fetch_add(1, Ordering::Relaxed);
         let [stdout, stderr] =
             ["out", "err"].map(|kind| self.logs.join(format!("{name}-{number}.{kind}")));
