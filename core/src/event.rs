@@ -265,6 +265,11 @@ pub enum Event {
         /// Its largest timestamp, in milliseconds.
         timestamp: i64,
     },
+    /// A voter set took effect on this node: at start, or by an append, a truncation or a snapshot. It may be uncommitted.
+    VotersChanged {
+        /// Each voter's node id and directory id.
+        voters: Vec<(NodeId, Uuid)>,
+    },
     /// Another node of the controller quorum is not what this one's settings take it for, or the other way round.
     QuorumWarning {
         /// What was seen and what to do next.

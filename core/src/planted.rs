@@ -110,6 +110,12 @@ planted! {
     B108 "time-lookup-skips" "A lookup by time skips the records with exactly that timestamp.",
     B109 "session-misses-watermark" "A consumer's fetch session misses a move of the high watermark.",
     B110 "retention-never-runs" "The retention timer does nothing.",
+    B38 "snapshot-keeps-old-voters" "A replica that installs a snapshot keeps the voter set of the log that the snapshot replaces.",
+    B39 "overlapping-voter-changes" "A leader changes the voter set before its epoch and the previous change are committed.",
+    B40 "quorum-of-committed-voters" "A leader counts a majority of the committed voter set instead of the latest one.",
+    B41 "removed-leader-counts-itself" "A leader that has removed itself from the voter set still counts its own log.",
+    B125 "wiped-voter-counts" "A voter with a new disk counts towards commits under its old identity.",
+    B126 "snapshot-load-drops-record" "A node skips the last record of a metadata snapshot that it loads.",
 }
 
 /// The bugs switched on in one broker.

@@ -147,6 +147,13 @@ pub fn log(event: &Event) {
             start,
             reason,
         } => tracing::info!(%partition, start, ?reason, "log start offset advanced"),
+        Event::VotersChanged { voters } => {
+            let voters: Vec<String> = voters
+                .iter()
+                .map(|(id, directory)| format!("{id}:{directory}"))
+                .collect();
+            tracing::info!(voters = voters.join(","), "quorum voter set");
+        }
         Event::BecameController { epoch } => tracing::info!(%epoch, "became active controller"),
         Event::BecameLeader {
             partition,

@@ -13,7 +13,7 @@ pub struct BrokerConfig {
     pub node_id: NodeId,
     /// Where connections are accepted, and what those who come there are told (`listeners`, `advertised.listeners`).
     pub listeners: Vec<Listener>,
-    /// All controller voters (`controller.quorum.voters`); alone when only this node is named.
+    /// The voters of a new cluster (`controller.quorum.voters`). Empty on a node that joins through bootstrap servers.
     pub voters: Vec<Voter>,
     /// The rack, for placement (`broker.rack`).
     pub rack: Option<String>,
@@ -29,9 +29,20 @@ impl BrokerConfig {
     /// Returns whether this node is the whole quorum: nobody else has a say in what its cluster is.
     #[must_use]
     pub fn is_alone(&self) -> bool {
+        // Next to a voter list, a single bootstrap server is taken to be that voter.
         self.voters
             .iter()
             .all(|voter| voter.node_id == self.node_id)
+            && self.bootstrap_servers().count() <= self.voters.len()
+    }
+
+    /// Returns the entries of `controller.quorum.bootstrap.servers`.
+    pub(crate) fn bootstrap_servers(&self) -> impl Iterator<Item = &str> {
+        let list = self.properties.get("controller.quorum.bootstrap.servers");
+        list.into_iter()
+            .flat_map(|list| list.split(','))
+            .map(str::trim)
+            .filter(|server| !server.is_empty())
     }
 
     /// Returns whether this node is a broker, and not a controller alone: it has a listener for clients.

@@ -35,7 +35,6 @@ impl Broker {
         cluster.start(self.now, &mut self.storage);
         self.cluster = Some(cluster);
         self.stage = Stage::Joining;
-        self.address_voters();
     }
 
     pub(super) fn on_raft_completion(&mut self, completion: Completion) {
@@ -77,17 +76,23 @@ impl Broker {
                 ClusterEvent::CallReplica(node, (id, asked), call) => {
                     let caller = Caller::Replica(id, asked);
                     let way = (node, Lane::Quorum);
-                    self.links.call(self.now.instant, way, caller, call);
+                    self.call_controller(way, caller, call);
                 }
                 ClusterEvent::CallController(node, id, call) => {
-                    let lane = if call.api_key == ApiKey::Envelope.key() {
+                    // These may wait at the controller, and must not hold up heartbeats.
+                    let slow = [
+                        ApiKey::Envelope,
+                        ApiKey::AddRaftVoter,
+                        ApiKey::UpdateRaftVoter,
+                    ];
+                    let lane = if slow.iter().any(|api| api.key() == call.api_key) {
                         Lane::Clients
                     } else {
                         Lane::Controller
                     };
                     let way = (node, lane);
                     let caller = Caller::Errand(id);
-                    self.links.call(self.now.instant, way, caller, call);
+                    self.call_controller(way, caller, call);
                 }
                 ClusterEvent::InSyncSets(number, answer) => {
                     let (replicas, mut env) = self.replicas();

@@ -122,22 +122,23 @@ impl Links {
 }
 
 impl Broker {
-    /// Says where the other voters listen.
-    pub(super) fn address_voters(&mut self) {
+    /// Calls a controller at its current address.
+    pub(super) fn call_controller(
+        &mut self,
+        (node, lane): (NodeId, Lane),
+        caller: Caller,
+        call: Call,
+    ) {
         let now = self.now.instant;
-        let own = self.config.node_id;
-        for voter in self
-            .config
-            .voters
-            .iter()
-            .filter(|voter| voter.node_id != own)
+        // A leader that has just removed itself from the voter set keeps its last address.
+        if let Some(address) = self
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.controller_address(node))
         {
-            for lane in [Lane::Quorum, Lane::Controller, Lane::Clients] {
-                let address = Address::new(&voter.host, voter.port);
-                self.links
-                    .set_address(now, voter.node_id, lane, Some(address));
-            }
+            self.links.set_address(now, node, lane, Some(address));
         }
+        self.links.call(now, (node, lane), caller, call);
     }
 
     /// Updates the address from which followers fetch when a broker is the leader.

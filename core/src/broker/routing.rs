@@ -155,10 +155,12 @@ impl Broker {
         }
         while let Some((ticket, reply)) = cluster.poll_peer_reply() {
             busy = true;
-            let leader = reply.leader.and_then(|id| cluster.raft().voters().get(id));
-            let endpoints = leader.map_or(&[][..], |leader| &leader.endpoints);
+            let endpoints = reply
+                .leader
+                .map(|id| cluster.leader_endpoints(id))
+                .unwrap_or_default();
             self.frontend
-                .on_peer_reply(&mut self.outputs, ticket, &reply, endpoints);
+                .on_peer_reply(&mut self.outputs, ticket, &reply, &endpoints);
         }
         busy
     }

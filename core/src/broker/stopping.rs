@@ -70,7 +70,7 @@ impl Broker {
         }
         let now = self.now;
         match &mut self.cluster {
-            Some(cluster) if cluster.has_other_brokers() => {
+            Some(cluster) if self.config.is_broker() && cluster.has_other_brokers() => {
                 cluster.shut_down(now);
                 self.replicas.logs().begin_handover();
                 let until = now.instant.plus_millis(HANDING_MS_MAX);
@@ -112,6 +112,7 @@ impl Broker {
                     lost.is_some_and(|lost| lost.max(*since).plus_millis(LEADERLESS_MS_MAX) <= now);
                 if *until <= now || is_in_vain {
                     self.answer_last();
+                    self.step_stopping();
                 }
             }
             Stopping::Answering { until } => {

@@ -166,7 +166,7 @@ impl Cluster {
         id: ErrandId,
         outcome: Result<Bytes, CallError>,
     ) {
-        if self.features.on_response(id, &outcome) {
+        if self.features.on_response(id, &outcome) || self.voter_changes.on_response(id, &outcome) {
             return;
         }
         let Some(request) = self.errands.request(id) else {
@@ -230,7 +230,7 @@ impl Cluster {
                 self.events
                     .push_back(ClusterEvent::InSyncSets(number, None));
             }
-            (Purpose::Registration | Purpose::Heartbeat, _) => {}
+            (Purpose::Registration | Purpose::Heartbeat | Purpose::OwnVoter, _) => {}
         }
     }
 
@@ -242,7 +242,7 @@ impl Cluster {
                 self.events.push_back(ClusterEvent::Reply(to, reply));
             }
             Purpose::Registration => self.register_again(now),
-            Purpose::Heartbeat => {}
+            Purpose::OwnVoter | Purpose::Heartbeat => {}
             Purpose::ProducerIds => self
                 .events
                 .push_back(ClusterEvent::ProducerIds(Err(ErrorCode::RequestTimedOut))),

@@ -3,16 +3,20 @@
 use bytes::Bytes;
 
 use crate::{
-    controller::{AnyReply, AnyRequest, ControllerReply, ControllerRequest, decide::AutoCreation},
+    controller::{
+        AnyReply, AnyRequest, ControllerReply, ControllerRequest, VoterRequest,
+        decide::AutoCreation,
+    },
     protocol::{
         ApiKey, ClientRequest, EncodeError, ErrorCode, KafkaString, ResponseError, decode_body,
         encode_body,
         messages::{
-            AllocateProducerIdsRequestData, AlterConfigsRequestData, AlterPartitionRequestData,
-            BrokerHeartbeatRequestData, BrokerRegistrationRequestData, CreatableTopic,
-            CreatePartitionsRequestData, CreateTopicsRequestData, DeleteTopicsRequestData,
-            DescribeQuorumRequestData, ElectLeadersRequestData, IncrementalAlterConfigsRequestData,
-            UpdateFeaturesRequestData,
+            AddRaftVoterRequestData, AllocateProducerIdsRequestData, AlterConfigsRequestData,
+            AlterPartitionRequestData, BrokerHeartbeatRequestData, BrokerRegistrationRequestData,
+            CreatableTopic, CreatePartitionsRequestData, CreateTopicsRequestData,
+            DeleteTopicsRequestData, DescribeQuorumRequestData, ElectLeadersRequestData,
+            IncrementalAlterConfigsRequestData, RemoveRaftVoterRequestData,
+            UpdateFeaturesRequestData, UpdateRaftVoterRequestData,
         },
     },
 };
@@ -39,6 +43,10 @@ pub(super) fn write<R: ClientRequest>(version: i16, request: &R) -> Result<Writt
 pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
     let request = match request {
         AnyRequest::Public(request) => request,
+        AnyRequest::Voters(VoterRequest::Add(_)) => return (ApiKey::AddRaftVoter, 1),
+        AnyRequest::Voters(VoterRequest::Remove(_)) => return (ApiKey::RemoveRaftVoter, 0),
+        AnyRequest::Voters(VoterRequest::Update(_)) => return (ApiKey::UpdateRaftVoter, 0),
+
         AnyRequest::AllocateProducerIds(_) => {
             return (ApiKey::AllocateProducerIds, ALLOCATE_PRODUCER_IDS);
         }
@@ -65,6 +73,10 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
     let (_, version) = way(request);
     match request {
         AnyRequest::Public(request) => encode_public(request, version),
+        AnyRequest::Voters(VoterRequest::Add(request)) => write(version, request),
+        AnyRequest::Voters(VoterRequest::Remove(request)) => write(version, request),
+        AnyRequest::Voters(VoterRequest::Update(request)) => write(version, request),
+
         AnyRequest::AllocateProducerIds(request) => write(version, request),
         AnyRequest::ReplaceConfigs(request) => write(version, request),
         AnyRequest::UpdateFeatures(request, _) => write(version, request),
@@ -91,6 +103,16 @@ pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, Resp
     let (_, version) = way(request);
     match request {
         AnyRequest::Public(request) => decode_public(request, version, body).map(AnyReply::Public),
+        AnyRequest::Voters(VoterRequest::Add(_)) => {
+            decode_body::<AddRaftVoterRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::Voters(VoterRequest::Remove(_)) => {
+            decode_body::<RemoveRaftVoterRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::Voters(VoterRequest::Update(_)) => {
+            decode_body::<UpdateRaftVoterRequestData>(version, body).map(AnyReply::response)
+        }
+
         AnyRequest::AllocateProducerIds(_) => {
             decode_body::<AllocateProducerIdsRequestData>(version, body).map(AnyReply::response)
         }

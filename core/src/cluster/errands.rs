@@ -33,6 +33,8 @@ pub(super) enum Purpose {
     Client(ReplyTo, Arc<Principal>),
     /// This broker, to be registered.
     Registration,
+    /// This controller, to correct its entry in the voter set.
+    OwnVoter,
     /// This broker, to be heard of.
     Heartbeat,
     /// This broker's leaders, for a change of in-sync sets, by the number of the change.
@@ -122,6 +124,7 @@ impl Errands {
         match &self.errands.get(&id)?.purpose {
             Purpose::Client(to, principal) => Some((principal, to.client())),
             Purpose::Registration
+            | Purpose::OwnVoter
             | Purpose::Heartbeat
             | Purpose::InSyncSets(_)
             | Purpose::ProducerIds => None,

@@ -68,7 +68,9 @@ impl FeatureUpdates {
 impl Cluster {
     /// Passes a request to this node's controller; `UpdateFeatures` waits for a probe.
     pub(super) fn decide_here(&mut self, now: Now, ticket: Ticket, request: AnyRequest) {
-        if matches!(request, AnyRequest::UpdateFeatures(..))
+        if let AnyRequest::Voters(request) = request {
+            self.queue_voter_change(now, ticket, request);
+        } else if matches!(request, AnyRequest::UpdateFeatures(..))
             && self.controller.leading_epoch().is_some()
         {
             self.features.requests.push((ticket, request));

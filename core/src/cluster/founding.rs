@@ -1,6 +1,6 @@
 //! What the quorum's replica is told at its start, and the first records of a cluster.
 
-use super::{ClusterConfig, encode};
+use super::{Addresses, ClusterConfig, encode};
 use crate::{
     config::BrokerSettings,
     controller::{
@@ -8,8 +8,8 @@ use crate::{
         image::MetadataImage,
         records::{EndpointV1, Record, VoterV1},
     },
-    ids::{NodeId, Uuid},
-    raft::{Endpoint, RaftConfig, Voter, VoterSet},
+    ids::Uuid,
+    raft::{Endpoint, PeerSettings, RaftConfig, Voter, VoterSet},
 };
 
 /// `PLAINTEXT` in Kafka's numbering of security protocols.
@@ -36,41 +36,65 @@ pub(super) fn raft_config(
     raft.election_backoff_max_ms = unsigned(settings.controller_quorum_election_backoff_max_ms);
     raft.fetch_timeout_ms = unsigned(settings.controller_quorum_fetch_timeout_ms);
     raft.request_timeout_ms = unsigned(settings.controller_quorum_request_timeout_ms);
+    raft.max_retention_bytes =
+        number(config, "metadata.max.retention.bytes").unwrap_or(raft.max_retention_bytes);
+    raft.max_retention_ms =
+        number(config, "metadata.max.retention.ms").unwrap_or(raft.max_retention_ms);
+    raft.segment_ms = number(config, "metadata.log.segment.ms")
+        .unwrap_or(raft.segment_ms)
+        .max(1);
+    raft.segment_bytes = number(config, "metadata.log.segment.bytes").unwrap_or(raft.segment_bytes);
     raft
 }
 
+pub(super) fn peer_settings(config: &ClusterConfig<'_>) -> PeerSettings {
+    PeerSettings {
+        snapshot_chunk_bytes: number(config, "controller.quorum.fetch.snapshot.max.bytes"),
+        ..Addresses::new(config.broker).peer_settings(config.broker)
+    }
+}
+
+fn number<T: TryFrom<i64>>(config: &ClusterConfig<'_>, name: &str) -> Option<T> {
+    let image = MetadataImage::new();
+    image
+        .layers(config.fixed, config.broker.node_id)
+        .broker_number(name)?
+        .try_into()
+        .ok()
+}
+
 fn voters(config: &ClusterConfig<'_>) -> VoterSet {
-    let own = config.meta.directory_id;
-    let node_id = config.broker.node_id;
+    let local = Voter {
+        id: config.broker.node_id,
+        directory: Some(config.meta.directory_id),
+        endpoints: Addresses::new(config.broker).local_endpoints(config.broker),
+    };
     if config.broker.is_alone() {
-        return VoterSet::new([Voter {
-            id: node_id,
-            directory: Some(own),
-            endpoints: Vec::new(),
-        }]);
+        return VoterSet::new([local]);
     }
     let name = config.broker.controller_listener();
-    VoterSet::new(config.broker.voters.iter().map(|voter| Voter {
-        id: voter.node_id,
-        directory: (voter.node_id == node_id).then_some(own),
-        endpoints: vec![Endpoint {
-            name: name.to_owned(),
-            host: voter.host.clone(),
-            port: voter.port,
-        }],
+    VoterSet::new(config.broker.voters.iter().map(|voter| {
+        if voter.node_id == local.id {
+            return local.clone();
+        }
+        Voter {
+            id: voter.node_id,
+            directory: None,
+            endpoints: vec![Endpoint {
+                name: name.to_owned(),
+                host: voter.host.clone(),
+                port: voter.port,
+            }],
+        }
     }))
 }
 
-/// Returns the voters that the settings name, in the order of their ids; none where they name none.
-pub(super) fn configured_voters(config: &ClusterConfig<'_>) -> Vec<NodeId> {
-    let mut ids: Vec<NodeId> = config
-        .broker
-        .voters
-        .iter()
-        .map(|voter| voter.node_id)
-        .collect();
-    ids.sort_unstable();
-    ids
+pub(super) fn voter_record(voter: &Voter) -> VoterV1 {
+    VoterV1 {
+        node_id: voter.id,
+        directory_id: voter.key().directory,
+        endpoints: voter.endpoints.iter().map(endpoint).collect(),
+    }
 }
 
 /// Makes the first records of a new cluster.
@@ -79,14 +103,10 @@ pub(super) fn first_records(config: &ClusterConfig<'_>, founding_id: Uuid) -> Ve
     let known = config.meta.cluster_id.clone();
     let cluster_id = known.unwrap_or_else(|| founding_id.to_string());
     let voters = voters(config);
-    let voter = |voter: &Voter| VoterV1 {
-        node_id: voter.id,
-        directory_id: voter.directory.unwrap_or(Uuid::ZERO),
-        endpoints: voter.endpoints.iter().map(endpoint).collect(),
-    };
+
     let context = BootstrapContext {
         cluster_id,
-        voters: voters.iter().map(voter).collect(),
+        voters: voters.iter().map(voter_record).collect(),
         layers: image.layers(config.fixed, config.broker.node_id),
     };
     bootstrap_records(&image, &context)

@@ -17,6 +17,7 @@ mod quorum_wire;
 mod registration;
 mod request;
 mod voter_probe;
+mod voters;
 mod watch;
 
 use std::{
@@ -40,6 +41,7 @@ use self::{
     errands::{Errands, Purpose},
     features::FeatureUpdates,
     registration::Registration,
+    voters::{Addresses, Joining, VoterChanges},
     watch::Watch,
 };
 use crate::{
@@ -106,6 +108,9 @@ pub(crate) struct Cluster {
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
     watch: Watch,
+    addresses: Addresses,
+    voter_changes: VoterChanges,
+    joining: Joining,
 }
 
 impl Cluster {
@@ -130,6 +135,7 @@ impl Cluster {
         let raft_config = founding::raft_config(config, &settings, founding_id);
         let quorum_timeout_ms = raft_config.request_timeout_ms;
         let mut raft = Raft::new(raft_config, local);
+        raft.configure_peers(founding::peer_settings(config));
         if !config.broker.is_alone() {
             raft.defer_bootstrap();
         }
@@ -154,7 +160,10 @@ impl Cluster {
             askers: BTreeMap::new(),
             next_ticket: 0,
             events: VecDeque::new(),
-            watch: Watch::new(founding::configured_voters(config)),
+            watch: Watch::default(),
+            addresses: Addresses::new(config.broker),
+            voter_changes: VoterChanges::default(),
+            joining: Joining::new(config.broker),
         }
     }
 
@@ -207,6 +216,7 @@ impl Cluster {
             self.raft.deadline(),
             heartbeat.filter(|_| !self.has_heartbeat_under_way()),
             self.controller.deadline(),
+            self.voter_changes.deadline(),
             self.errands.deadline(self.knows_controller()),
         ];
         deadlines.into_iter().flatten().min()
@@ -289,9 +299,13 @@ impl Cluster {
                 self.on_decided(now, ticket, AnyReply::Response(body));
                 continue;
             }
-            if self.advance_features(now, storage) {
+            if self.advance_features(now, storage)
+                || self.report_voters(now.instant)
+                || self.advance_voter_changes(now, storage)
+            {
                 continue;
             }
+            self.maintain_own_voter(now.instant);
             self.maybe_heartbeat(now);
             if self.ask_controller(now) {
                 continue;

@@ -10,6 +10,7 @@ use crate::{
     event::Event,
     ids::{NodeId, Offset},
     peer::{self, CallError},
+    planted::Planted,
     raft::{self, LinkLost, PeerReply, PeerRequest, PeerTicket, RaftEvent},
     storage::StorageQueue,
     time::Now,
@@ -30,7 +31,22 @@ impl Cluster {
         request: PeerRequest,
     ) {
         let mut context = raft_context(self.planted, now, storage);
+        let announced = match &request {
+            PeerRequest::BeginQuorumEpoch(begin)
+                if begin.cluster_id == self.cluster_id || self.cluster_id.is_none() =>
+            {
+                self.addresses
+                    .select(&begin.endpoints)
+                    .map(|address| (begin.epoch, begin.leader, address))
+            }
+            _ => None,
+        };
         self.raft.on_peer_request(&mut context, request, ticket);
+        if let Some((epoch, leader, address)) = announced
+            && (epoch, Some(leader)) == (self.raft.epoch(), self.raft.leader_id())
+        {
+            self.addresses.on_leader(leader, epoch, leader, address);
+        }
     }
 
     /// Takes the oldest answer to another replica.
@@ -49,7 +65,12 @@ impl Cluster {
     ) {
         let reply = outcome.map_err(|_| LinkLost).and_then(|body| {
             // Whoever answers what is none is as good as silent.
-            quorum_wire::decode(asked, body).map_err(|_| LinkLost)
+            let (reply, address) = quorum_wire::decode(asked, body).map_err(|_| LinkLost)?;
+            if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
+            {
+                self.addresses.on_leader(from, epoch, leader, address);
+            }
+            Ok(reply)
         });
         let mut context = raft_context(self.planted, now, storage);
         self.raft.on_peer_reply(&mut context, from, id, reply);
@@ -86,7 +107,10 @@ impl Cluster {
                 records,
                 ..
             } => {
-                let records = decode(&records)?;
+                let mut records = decode(&records)?;
+                if self.planted.has(Planted::B126) {
+                    records.pop();
+                }
                 let loaded = self.controller.load_snapshot(end_offset, &records);
                 loaded.map_err(|error| format!("cannot load the metadata snapshot: {error}"))?;
                 self.refresh_settings();

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
+    client::Address,
     protocol::{
         ApiKey, ClientRequest, EncodeError, ResponseError, decode_body, encode_body,
         messages::{
@@ -68,29 +69,40 @@ pub(super) fn encode(request: &PeerRequest) -> Result<Written, EncodeError> {
     }
 }
 
-/// Reads the answer to a call.
-pub(super) fn decode(asked: Asked, body: Bytes) -> Result<PeerReply, AnswerFault> {
+/// Decodes a response, and the leader's address if it has one.
+pub(super) fn decode(
+    asked: Asked,
+    body: Bytes,
+) -> Result<(PeerReply, Option<Address>), AnswerFault> {
+    macro_rules! read {
+        ($request:ty, $version:ident, $read:ident) => {{
+            let response = decode_body::<$request>(wire::$version, body)?;
+            let leader = response.node_endpoints.first();
+            let address = leader.and_then(|at| address(at.host.as_str(), at.port));
+            (wire::$read(&response)?, address)
+        }};
+    }
     Ok(match asked {
-        Asked::Vote => {
-            wire::read_vote_response(&decode_body::<VoteRequestData>(wire::VOTE, body)?)?
-        }
-        Asked::BeginQuorumEpoch => {
-            let version = wire::BEGIN_QUORUM_EPOCH;
-            let answer = decode_body::<BeginQuorumEpochRequestData>(version, body)?;
-            wire::read_begin_response(&answer)?
-        }
-        Asked::EndQuorumEpoch => {
-            let version = wire::END_QUORUM_EPOCH;
-            let answer = decode_body::<EndQuorumEpochRequestData>(version, body)?;
-            wire::read_end_response(&answer)?
-        }
-        Asked::Fetch => {
-            wire::read_fetch_response(&decode_body::<FetchRequestData>(wire::FETCH, body)?)?
-        }
-        Asked::FetchSnapshot => {
-            let version = wire::FETCH_SNAPSHOT;
-            let answer = decode_body::<FetchSnapshotRequestData>(version, body)?;
-            wire::read_fetch_snapshot_response(&answer)?
-        }
+        Asked::Vote => read!(VoteRequestData, VOTE, read_vote_response),
+        Asked::BeginQuorumEpoch => read!(
+            BeginQuorumEpochRequestData,
+            BEGIN_QUORUM_EPOCH,
+            read_begin_response
+        ),
+        Asked::EndQuorumEpoch => read!(
+            EndQuorumEpochRequestData,
+            END_QUORUM_EPOCH,
+            read_end_response
+        ),
+        Asked::Fetch => read!(FetchRequestData, FETCH, read_fetch_response),
+        Asked::FetchSnapshot => read!(
+            FetchSnapshotRequestData,
+            FETCH_SNAPSHOT,
+            read_fetch_snapshot_response
+        ),
     })
+}
+
+fn address(host: &str, port: impl TryInto<u16>) -> Option<Address> {
+    Some(Address::new(host, port.try_into().ok()?))
 }

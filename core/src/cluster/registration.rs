@@ -238,6 +238,10 @@ impl Registration {
         self.epoch
     }
 
+    pub(super) const fn is_read(&self) -> bool {
+        self.is_read
+    }
+
     pub(super) const fn was_clean(&self) -> bool {
         self.was_clean
     }

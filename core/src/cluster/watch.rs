@@ -1,7 +1,7 @@
 //! Tells people what is wrong with the quorum where nothing else would: a node without a leader just waits.
 
 use super::{Cluster, ClusterEvent};
-use crate::{event::Event, ids::NodeId, time::Instant};
+use crate::{event::Event, time::Instant};
 
 /// How long there may be no leader before that is told.
 const FIRST_MS: u64 = 5_000;
@@ -16,19 +16,9 @@ pub(super) struct Watch {
     leaderless_since: Option<Instant>,
     led_since: Option<Instant>,
     told: Option<Instant>,
-    /// The configured voters, until they were compared with those that the log names.
-    configured: Option<Vec<NodeId>>,
 }
 
 impl Watch {
-    /// Begins with the voters that the settings name.
-    pub(super) fn new(configured: Vec<NodeId>) -> Self {
-        Self {
-            configured: Some(configured),
-            ..Self::default()
-        }
-    }
-
     /// Returns for how many seconds there has been no leader, when that is to be told.
     fn look(&mut self, now: Instant, has_leader: bool) -> Option<u64> {
         if has_leader {
@@ -55,21 +45,6 @@ impl Watch {
 impl Cluster {
     /// Looks whether there is anything to tell; elections and fetches wake this node often enough.
     pub(super) fn watch_quorum(&mut self, now: Instant) {
-        let voters = self.raft.voters();
-        if self.raft.is_founded()
-            && let Some(configured) = self.watch.configured.take()
-        {
-            let founded: Vec<NodeId> = voters.iter().map(|voter| voter.id).collect();
-            if !configured.is_empty() && configured != founded {
-                let message = format!(
-                    "controller.quorum.voters lists {}, but this cluster's voters are {}; the voter set is fixed at bootstrap, \
-                     so restore the original list",
-                    ids(&configured),
-                    ids(&founded)
-                );
-                self.warn(message);
-            }
-        }
         if let Some(seconds) = self.watch.look(now, self.is_led()) {
             let places = self.raft.voters().iter().map(|voter| {
                 let place = voter.endpoints.first();
@@ -82,10 +57,24 @@ impl Cluster {
                 // They name their directories to one another, once.
                 false => "for the first start, all of them",
             };
-            let message = format!(
-                "the controller quorum has had no leader for {seconds} s; its voters are {}: {needed} must run and reach one another",
-                places.collect::<Vec<_>>().join(", ")
-            );
+            let mut message = format!("the controller quorum has had no leader for {seconds} s");
+            let voters = places.collect::<Vec<_>>().join(", ");
+            if !voters.is_empty() {
+                message = format!(
+                    "{message}; its voters are {voters}: {needed} must run and reach one another"
+                );
+            }
+            let servers: Vec<String> = self
+                .addresses
+                .bootstrap_servers()
+                .map(|(_, address)| address.to_string())
+                .collect();
+            if !servers.is_empty() && !self.raft.is_founded() {
+                message = format!(
+                    "{message}; the bootstrap servers are {}: a new cluster needs all of them",
+                    servers.join(", ")
+                );
+            }
             self.warn(message);
         }
     }
@@ -100,15 +89,10 @@ impl Cluster {
         self.raft.is_led()
     }
 
-    fn warn(&mut self, message: String) {
+    pub(super) fn warn(&mut self, message: String) {
         let warning = Event::QuorumWarning { message };
         self.events.push_back(ClusterEvent::Told(warning));
     }
-}
-
-fn ids(ids: &[NodeId]) -> String {
-    let ids: Vec<String> = ids.iter().map(ToString::to_string).collect();
-    ids.join(", ")
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use crate::protocol::{
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AnyRequest {
     Public(ControllerRequest),
+    Voters(super::VoterRequest),
     AllocateProducerIds(AllocateProducerIdsRequestData),
     /// The non-incremental `AlterConfigs`.
     ReplaceConfigs(AlterConfigsRequestData),
@@ -52,6 +53,7 @@ impl AnyRequest {
     pub(crate) fn rejected(&self, error: ErrorCode, message: Option<&str>) -> AnyReply {
         let (code, text) = (error.code(), message.map(wire_string));
         match self {
+            Self::Voters(request) => request.response(error, message),
             Self::Public(request) => refusal::refused(request, error, message).into(),
             Self::AllocateProducerIds(_) => {
                 AnyReply::response(AllocateProducerIdsResponseData::default().with_error_code(code))

@@ -64,7 +64,7 @@ pub(crate) const FEATURES: [Feature; 4] = [
 pub(crate) type VoterFeatures = BTreeMap<NodeId, Option<Vec<FeatureRangeV1>>>;
 
 /// Returns the levels of a feature that a node supports.
-pub(super) fn supported_levels(ranges: &[FeatureRangeV1], name: &str) -> RangeInclusive<u16> {
+pub(crate) fn supported_levels(ranges: &[FeatureRangeV1], name: &str) -> RangeInclusive<u16> {
     let range = ranges.iter().find(|range| range.name == name);
     range.map_or(0..=0, |range| range.min..=range.max)
 }
@@ -94,6 +94,8 @@ pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeature
 pub(crate) enum Capability {
     /// Producer id blocks and producer snapshots.
     ProducerIds,
+    /// Voter sets after the first, on which earlier releases may exit.
+    VoterChanges,
     /// `__consumer_offsets` and group configs.
     Groups,
     /// The consumer rebalance protocol (KIP-848).
@@ -110,6 +112,7 @@ impl Capability {
     /// Returns the name for messages, the feature and its lowest level.
     const fn requirement(self) -> (&'static str, &'static str, u16) {
         match self {
+            Self::VoterChanges => ("voter changes", METADATA_VERSION, 3),
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),

@@ -18,10 +18,12 @@ pub mod records;
 pub(crate) mod refusal;
 mod request;
 mod sessions;
+mod voter_request;
 
 pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
     features::Capability,
+    voter_request::VoterRequest,
 };
 pub use self::{
     machine::Controller,

@@ -44,6 +44,8 @@ const fn is_forwardable(api: ApiKey) -> bool {
         api,
         ApiKey::CreateTopics
             | ApiKey::DeleteTopics
+            | ApiKey::AddRaftVoter
+            | ApiKey::RemoveRaftVoter
             | ApiKey::CreatePartitions
             | ApiKey::IncrementalAlterConfigs
             | ApiKey::AlterConfigs
@@ -172,6 +174,12 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
             let results = body.replica_election_results.iter();
             let mut results = results.flat_map(|topic| &topic.partition_result);
             body.error_code == code || results.any(|it| it.error_code == code)
+        }
+        ResponseBody::AddRaftVoter(body) => {
+            body.error_code == ErrorCode::NotLeaderOrFollower.code()
+        }
+        ResponseBody::RemoveRaftVoter(body) => {
+            body.error_code == ErrorCode::NotLeaderOrFollower.code()
         }
         ResponseBody::DescribeQuorum(body) => {
             // What the quorum's log says is about a partition's leader, and means the same.

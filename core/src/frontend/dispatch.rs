@@ -7,7 +7,7 @@ use super::{
     verification,
 };
 use crate::{
-    controller::{AnyRequest, ControllerRequest},
+    controller::{AnyRequest, ControllerRequest, VoterRequest},
     protocol::RequestBody,
 };
 
@@ -164,11 +164,16 @@ impl Frontend {
             RequestBody::AlterPartition(request) => {
                 to_controller!(ControllerRequest::AlterPartition(request, call.version))
             }
-            RequestBody::AddRaftVoter(_)
-            | RequestBody::RemoveRaftVoter(_)
-            | RequestBody::UpdateRaftVoter(_) => {
-                self.close(services.outputs, call.token, "not implemented".to_owned());
+            RequestBody::AddRaftVoter(request) => {
+                to_controller!(AnyRequest::Voters(VoterRequest::Add(request)))
             }
+            RequestBody::RemoveRaftVoter(request) => {
+                to_controller!(AnyRequest::Voters(VoterRequest::Remove(request)))
+            }
+            RequestBody::UpdateRaftVoter(request) => {
+                to_controller!(AnyRequest::Voters(VoterRequest::Update(request)))
+            }
+
             RequestBody::Envelope(envelope) => {
                 quorum::open_envelope(self, services, call, context, &envelope);
             }

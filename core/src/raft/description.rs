@@ -5,7 +5,12 @@ use crate::{
     time::Timestamp,
 };
 
-use super::{Raft, leader::Fetched, role::Role, voters::ReplicaKey};
+use super::{
+    Raft,
+    leader::{Fetched, OBSERVER_SESSION_MS},
+    role::Role,
+    voters::ReplicaKey,
+};
 
 /// The quorum as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,7 +80,12 @@ impl Raft {
         let observers = leader
             .replicas()
             .filter(|(key, _)| !self.voters.contains(*key))
-            .map(|(key, fetched)| known(key, fetched));
+            .filter(|(key, fetched)| {
+                self.woken_at < fetched.heard.plus_millis(OBSERVER_SESSION_MS)
+                    && !leader.is_superseded(*key, fetched.heard)
+            })
+            .map(|(key, fetched)| known(key, fetched))
+            .chain((!self.voters.contains(own.replica)).then_some(own));
         Some(QuorumDescription {
             leader: self.local.key.id,
             epoch: self.epoch,

@@ -20,40 +20,21 @@ use super::{
 };
 
 impl Raft {
-    /// Refuses to take part with another disk than the one that the quorum knows, or without being known at all.
+    /// Rejects a vote that was cast under another directory id, and another node's log on a node without peers.
     pub(super) fn check_identity(&self, voted: Option<ReplicaKey>) -> Result<(), Refusal> {
         let local = self.local.key;
         let node = local.id;
-        let recorded = match (self.voters.get(node), voted) {
-            (Some(voter), _) if !voter.is(local) => voter.directory,
-            // The vote in the file was given to this node under another directory id: the file is not this disk's.
-            (_, Some(voted)) if voted.id == node && voted != local => Some(voted.directory),
-            (None, _) if self.config.voters.get(node).is_some() => {
-                return Err(Refusal::NotAVoter { node });
-            }
-            (Some(_) | None, _) => None,
-        };
-        recorded.map_or(Ok(()), |recorded| {
-            Err(Refusal::OtherDirectory {
+        if let Some(voted) = voted.filter(|voted| voted.id == node && *voted != local) {
+            return Err(Refusal::OtherDirectory {
                 node,
-                recorded,
+                recorded: voted.directory,
                 own: local.directory,
-            })
-        })
-    }
-
-    /// Refuses what a peer's first entries or snapshot show: that the cluster knows this node with another disk, or with this
-    /// one, which then once held votes and entries and holds none of them any more.
-    pub(super) fn check_first_voters(&self, voters: &VoterSet) -> Result<(), Refusal> {
-        let local = self.local.key;
-        if self.has_voters {
-            return Ok(());
-        }
-        if voters.contains(local) && !self.ballot.latest().is_founder {
-            return Err(Refusal::Emptied {
-                node: local.id,
-                directory: local.directory,
             });
+        }
+        let has_peers = !self.peers.bootstrap_servers.is_empty()
+            || self.config.voters.iter().any(|voter| voter.id != node);
+        if !has_peers && !self.voters.contains(local) {
+            return Err(Refusal::NotAVoter { node });
         }
         Ok(())
     }
@@ -83,6 +64,10 @@ impl Raft {
     }
 
     pub(super) fn become_prospective(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
+        if !self.is_voter() {
+            self.enter(cx, Role::Observer { leader: None });
+            return Ok(());
+        }
         let leader = self.role.leader(self.local.key.id);
         if cx.planted.has(Planted::B24) {
             let forgotten = ElectionState {
@@ -92,6 +77,9 @@ impl Raft {
             self.ballot.restore(forgotten);
         }
         let mut votes = self.new_votes();
+        if !self.has_voters {
+            votes.require_witnesses(&self.peers.witnesses);
+        }
         votes.grant(&self.voters, self.local.key);
         let could_win = votes.are_enough_of(&self.voters);
         self.enter(cx, Role::Prospective { leader, votes });
@@ -113,7 +101,7 @@ impl Raft {
         let next = self.next_state(epoch);
         let state = ElectionState {
             voted: Some(self.local.key),
-            is_founder: next.is_founder || (!self.has_voters && self.voters.len() > 1),
+            is_founder: next.is_founder || (!self.has_voters && !self.is_only_voter()),
             ..next
         };
         self.decide(cx, state);
@@ -251,8 +239,7 @@ impl Raft {
         if let Some(voters) = founding {
             control.push(ControlRecord::current_kraft_version());
             control.push(ControlRecord::Voters(voters.clone()));
-            self.voters = voters;
-            self.has_voters = true;
+            self.set_voters(voters, self.log.end());
         }
         self.append_content(cx, Content::Control(control))?;
         if !self.has_data && !self.config.bootstrap_records.is_empty() {

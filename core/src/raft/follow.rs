@@ -15,12 +15,12 @@ use super::{
     Raft,
     calls::CallKind,
     config::RaftContext,
-    control::ControlRecord,
-    entry::{BATCH_BYTES_MAX, Content, Entry},
+    entry::{BATCH_BYTES_MAX, Entry},
     install::Download,
     messages::{FetchLogReply, FetchLogRequest, FetchNews, PeerRequest},
     refusal::Refusal,
     role::Role,
+    truncate::voters_of,
 };
 
 /// How long a fetch waits for news at the leader; Kafka's figure.
@@ -34,7 +34,7 @@ pub(super) struct Following {
     /// Whether the leader has answered a fetch.
     pub(super) has_fetched: bool,
     /// The leader's high watermark, told with an answer that showed this copy to be the leader's.
-    high_watermark: Option<Offset>,
+    pub(super) high_watermark: Option<Offset>,
     /// The snapshot being fetched.
     pub(super) download: Option<Download>,
 }
@@ -73,17 +73,24 @@ impl Raft {
         self.send(cx, leader, CallKind::Fetch, request);
     }
 
-    /// Asks one voter after another who leads.
+    /// Fetches from the known and configured voters and the bootstrap servers in turn, to find the leader.
     pub(super) fn look_for_leader(&mut self, cx: &RaftContext<'_>) {
         if self.is_closing || self.is_busy() || self.calls.is_waiting() || !self.may_promise(cx) {
             return;
         }
         let local = self.local.key.id;
+        let former = self
+            .config
+            .voters
+            .iter()
+            .filter(|voter| self.voters.get(voter.id).is_none());
         let voters: Vec<NodeId> = self
             .voters
             .iter()
+            .chain(former)
             .map(|voter| voter.id)
             .filter(|id| *id != local)
+            .chain(self.peers.bootstrap_servers.iter().copied())
             .collect();
         let Some(next) = self.looked_at.checked_rem(voters.len()) else {
             return;
@@ -96,7 +103,7 @@ impl Raft {
         }
     }
 
-    fn fetch_request(&self, max_wait_ms: u64) -> PeerRequest {
+    pub(super) fn fetch_request(&self, max_wait_ms: u64) -> PeerRequest {
         PeerRequest::Fetch(FetchLogRequest {
             cluster_id: self.cluster_id.clone(),
             replica: self.local.key,
@@ -120,7 +127,6 @@ impl Raft {
             ErrorCode::None if is_leader && !self.is_busy() => {}
             ErrorCode::InconsistentClusterId if !self.has_voters => {
                 return Err(Refusal::StrangeQuorum {
-                    node: from,
                     cluster: self.cluster_id.clone().unwrap_or_default(),
                 });
             }
@@ -139,6 +145,9 @@ impl Raft {
                 self.retry_later(cx, from);
                 return Ok(());
             }
+        }
+        if self.is_empty() && !self.ballot.latest().is_founder {
+            self.membership.history_end = reply.high_watermark.unwrap_or(0).max(1);
         }
         self.following.has_fetched = true;
         self.role_until = Some(self.timing.fetch_end(cx.now.instant));
@@ -172,6 +181,7 @@ impl Raft {
 
     /// Appends what a leader sent; false when something in it cannot be what a leader sends.
     fn append_fetched(&mut self, cx: &mut RaftContext<'_>, bytes: &Bytes) -> Result<bool, Refusal> {
+        self.check_history(bytes)?;
         for view in BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX) {
             let Ok(view) = view else {
                 return Ok(false);
@@ -187,7 +197,7 @@ impl Raft {
             let Some(batch) = batch.filter(|_| fits) else {
                 return Ok(false);
             };
-            self.check_entry(&entry)?;
+
             if !self.log.is_appendable() {
                 return Ok(false);
             }
@@ -199,14 +209,15 @@ impl Raft {
         Ok(true)
     }
 
-    /// Refuses an entry that shows this node not to be what it takes itself for.
-    fn check_entry(&self, entry: &Entry) -> Result<(), Refusal> {
-        let Content::Control(records) = &entry.content else {
+    /// Checks a whole response before any of it is appended, so that a rejected replica's log stays empty.
+    fn check_history(&self, bytes: &Bytes) -> Result<(), Refusal> {
+        if self.log.end() >= self.membership.history_end {
             return Ok(());
-        };
-        for record in records {
-            if let ControlRecord::Voters(voters) = record {
-                self.check_voters(voters)?;
+        }
+        let views = BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX);
+        for entry in views.map_while(|view| Entry::read(&view.ok()?, bytes).ok()) {
+            if let Some(voters) = voters_of(&entry) {
+                self.check_voters(&voters, entry.base_offset)?;
             }
         }
         Ok(())

@@ -54,7 +54,7 @@ impl Download {
             epoch: raft.epoch,
             snapshot: self.id,
             position: self.position(),
-            max_bytes: FETCH_BYTES,
+            max_bytes: raft.peers.snapshot_chunk_bytes.unwrap_or(FETCH_BYTES),
         })
     }
 
@@ -122,7 +122,7 @@ impl Raft {
         if id.end_offset <= self.high_watermark {
             return Ok(());
         }
-        self.check_voters(&snapshot.voters)?;
+        self.check_voters(&snapshot.voters, self.log.end())?;
         self.check_records(&snapshot.records)?;
         self.installing = Some(Installing::Waiting(id, Box::new(snapshot), bytes));
         Ok(())

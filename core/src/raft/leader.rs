@@ -11,7 +11,7 @@ use crate::{
 use super::voters::{ReplicaKey, VoterSet};
 
 /// How long an observer that fetches no more is remembered.
-const OBSERVER_SESSION_MS: u64 = 300_000;
+pub(super) const OBSERVER_SESSION_MS: u64 = 300_000;
 /// How many observers are remembered.
 const OBSERVERS_MAX: usize = 10_000;
 
@@ -20,8 +20,8 @@ const OBSERVERS_MAX: usize = 10_000;
 pub(super) struct Leader {
     /// When the epoch began here.
     pub(super) since: Instant,
-    /// Offset of the first entry of the epoch, its LeaderChange.
-    epoch_start: Offset,
+    /// The offset of the epoch's first entry or of its latest voter set. Nothing is committed until that entry is.
+    commit_floor: Offset,
     /// One past the last durable offset of each voter; none until it was heard of in this epoch.
     durable_ends: BTreeMap<NodeId, Offset>,
     /// When each voter fetched last in this epoch.
@@ -40,7 +40,7 @@ pub(super) struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fetched {
     pub(super) end: Offset,
-    heard: Instant,
+    pub(super) heard: Instant,
     pub(super) at: Timestamp,
     pub(super) caught_up_at: Timestamp,
     last_end: Offset,
@@ -52,7 +52,7 @@ impl Leader {
     pub(super) const fn new(epoch_start: Offset, since: Instant) -> Self {
         Self {
             since,
-            epoch_start,
+            commit_floor: epoch_start,
             durable_ends: BTreeMap::new(),
             heard: BTreeMap::new(),
             directories: BTreeMap::new(),
@@ -69,6 +69,40 @@ impl Leader {
             let known = self.durable_ends.entry(replica.id).or_insert(end);
             *known = end.max(*known);
         }
+    }
+
+    /// Forgets a removed voter, and credits a new one with its last fetch as an observer.
+    pub(super) fn on_voters_changed(&mut self, voters: &VoterSet, offset: Offset) {
+        self.commit_floor = offset;
+        self.durable_ends.retain(|id, _| voters.get(*id).is_some());
+        self.heard.retain(|id, _| voters.get(*id).is_some());
+        for voter in voters.iter() {
+            if let Some(fetched) = self.progress(voter.key()) {
+                self.heard.entry(voter.id).or_insert(fetched.heard);
+            }
+        }
+    }
+
+    /// Returns whether the epoch's first entry and the latest voter set are committed.
+    pub(super) const fn is_settled(&self, high_watermark: Offset) -> bool {
+        high_watermark > self.commit_floor
+    }
+
+    pub(super) fn progress(&self, replica: ReplicaKey) -> Option<Fetched> {
+        self.replicas.get(&replica).copied()
+    }
+
+    /// Returns whether the node has fetched with another directory since this replica last did.
+    pub(super) fn is_superseded(&self, replica: ReplicaKey, heard: Instant) -> bool {
+        let first = ReplicaKey {
+            directory: Uuid::ZERO,
+            ..replica
+        };
+        let mut same_node = self
+            .replicas
+            .range(first..)
+            .take_while(|(key, _)| key.id == replica.id);
+        same_node.any(|(_, other)| other.heard > heard)
     }
 
     /// Notes that a replica fetches.
@@ -168,7 +202,7 @@ impl Leader {
     #[must_use]
     pub(super) fn committed(&self, voters: &VoterSet) -> Option<Offset> {
         self.held_by_majority(voters)
-            .filter(|end| *end > self.epoch_start)
+            .filter(|end| *end > self.commit_floor)
     }
 
     /// Returns the offset up to which a majority of the voters holds the log durably.

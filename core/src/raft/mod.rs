@@ -26,7 +26,7 @@
 //! | `Candidate` | `Prospective` | the election is lost |
 //! | `Leader` | `Resigned` | no majority has fetched for one and a half fetch timeouts, or this replica is closed |
 //!
-//! An `Observer` follows in the same way and never votes.
+//! An `Observer` follows in the same way. `membership.rs` has the transitions between voter and observer.
 //!
 //! # The rules it keeps
 //!
@@ -44,17 +44,6 @@
 //! 9. A cluster is founded by all its configured voters, each with an empty log, and its log names their directories. After that
 //!    an empty log is a loss: a replica that the log names, and that does not remember having founded it, neither votes nor
 //!    follows.
-//!
-//! # From an empty folder to committed records: three syncs in a row, or one
-//!
-//! ```text
-//! list ─ create folder ─┬─ write quorum-state.tmp ─ SYNC 1 ─ rename ─ SYNC 2 (folder) ─┬─ LeaderChange, voters and
-//!                       ├─ open the log (creates its files)                            │  bootstrap records: one
-//!                       └─ sync the parent folder ─────────────────────────────────────┘  SYNC 3 ─ committed, leader
-//! ```
-//!
-//! A voter that is alone founds its cluster with one, as `founding.rs` tells. A restart takes the three after reading. The log's recovery adds one of its own where it keeps batches that lie past
-//! the synced mark of the checkpoint.
 //!
 //! # What the host must guarantee
 //!
@@ -88,6 +77,7 @@ mod founding;
 mod install;
 mod leader;
 mod log;
+mod membership;
 mod messages;
 mod peers;
 mod probe;
@@ -117,6 +107,7 @@ use follow::Following;
 use founding::Founding;
 use install::Installing;
 use log::{MetadataLog, Progress};
+use membership::Membership;
 use refusal::{Position, Refusal};
 use role::Role;
 use serve::{ParkedFetch, PieceRead, Reading};
@@ -131,6 +122,7 @@ pub use config::{LocalReplica, RaftConfig, RaftContext, RecordCheck};
 pub use description::{QuorumDescription, ReplicaProgress};
 pub use entry::BATCH_BYTES_MAX;
 pub use event::{AppendError, RaftEvent};
+pub(crate) use membership::PeerSettings;
 pub use messages::{
     BeginQuorumEpochRequest, CallId, EndQuorumEpochRequest, FetchLogReply, FetchLogRequest,
     FetchNews, FetchSnapshotRequest, LinkLost, LogPosition, PeerReply, PeerRequest, PeerTicket,
@@ -169,6 +161,8 @@ pub struct Raft {
     /// The last voters in the log, committed or not; the configured ones until the log names some.
     voters: VoterSet,
     committed_voters: Option<VoterSet>,
+    membership: Membership,
+    peers: PeerSettings,
     /// Whether the log or a snapshot names voters.
     has_voters: bool,
     /// Whether the log or a snapshot holds a metadata record.
@@ -245,6 +239,8 @@ impl Raft {
             ended: None,
             ending: None,
             committed_voters: None,
+            membership: Membership::default(),
+            peers: PeerSettings::default(),
             has_voters: false,
             has_data: false,
             is_bootstrap_deferred: false,

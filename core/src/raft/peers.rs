@@ -12,7 +12,7 @@ use super::{
     role::Role,
     voters::ReplicaKey,
 };
-use crate::ids::Uuid;
+use crate::ids::{Epoch, Uuid};
 
 impl Raft {
     /// Takes a peer's request; [`Raft::poll_reply`] hands out the reply under the same ticket, at once or when what it
@@ -155,10 +155,11 @@ impl Raft {
         let before = self.epoch;
         if let Some(epoch) = reply.epoch {
             let node = self.local.key.id;
-            if reply.leader == Some(node) && epoch > self.epoch && !self.has_voters {
-                // Whoever leads has written down that epoch before anybody else hears of it.
-                let asked = call.to;
-                return Err(Refusal::LedByDouble { node, asked, epoch });
+            // A leader persists its vote before any peer hears of its epoch.
+            let never_led = epoch > self.epoch
+                || epoch == self.epoch && self.ballot.latest().voted != Some(self.local.key);
+            if reply.leader == Some(node) && never_led && !self.has_voters {
+                return self.on_named_as_leader(cx, call.to, epoch);
             }
             let is_follower = self.role.may_follow();
             // Whoever is looking past a leader is not sent back to it by those who have not noticed yet.
@@ -210,6 +211,26 @@ impl Raft {
         }
     }
 
+    /// A peer names this node as the leader of an epoch that it never led. Either the leader lost its disk and is this process,
+    /// which then waits for the next election, or another process responds at this node's address.
+    fn on_named_as_leader(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        from: NodeId,
+        epoch: Epoch,
+    ) -> Result<(), Refusal> {
+        let node = self.local.key.id;
+        if from == node {
+            return Err(Refusal::LedByDouble { node, epoch });
+        }
+        self.become_unattached(cx, epoch);
+        self.retry_later(cx, from);
+        if self.is_voter() {
+            self.send(cx, node, CallKind::Fetch, self.fetch_request(0));
+        }
+        Ok(())
+    }
+
     /// A call was not answered: it is made again after a pause, if the role still wants it.
     pub(super) fn on_silence(&mut self, cx: &RaftContext<'_>, call: Call) {
         self.retry_later(cx, call.to);
@@ -235,10 +256,18 @@ impl Raft {
             }
             _ => "rejects this node",
         };
+        let peer = if peer.0 < 0 {
+            "a bootstrap server".to_owned()
+        } else {
+            format!("node {peer}")
+        };
+        let remedy = if error == ErrorCode::InvalidVoterKey {
+            "it does not vote until it has caught up and replaced its entry"
+        } else {
+            "check the controller.quorum settings and the disks of both nodes"
+        };
         self.events.push_back(RaftEvent::Warning {
-            message: format!(
-                "node {peer} {what} ({error}); check controller.quorum.voters and the disks of both nodes"
-            ),
+            message: format!("{peer} {what} ({error}); {remedy}"),
         });
     }
 
@@ -258,6 +287,7 @@ impl Raft {
         if !self.is_closing {
             self.maybe_lead(cx)?;
             self.drain_log(cx)?;
+            self.align_role(cx);
         }
         self.call_peers(cx);
         self.maybe_closed();

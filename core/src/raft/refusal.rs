@@ -47,7 +47,7 @@ pub(super) enum Refusal {
 
     #[error(
         "voter {node} is recorded with directory id {recorded}, but found {own}: this is another disk; restore the original \
-         disk, since voters cannot be replaced"
+         disk or its meta.properties"
     )]
     OtherDirectory {
         node: NodeId,
@@ -56,32 +56,27 @@ pub(super) enum Refusal {
     },
 
     #[error(
-        "node {node} is in controller.quorum.voters but is not among the cluster's committed voters, which are fixed at \
-         bootstrap; to join as a broker, restore the original voter list, set process.roles=broker and remove the controller \
-         listener from listeners"
+        "node {node} is configured as the only controller but is not among the cluster's committed voters; list the cluster's \
+         controllers in controller.quorum.bootstrap.servers"
     )]
     NotAVoter { node: NodeId },
 
     #[error(
-        "voter {node} (directory id {directory}) has an empty metadata log and must not vote again; restore its original disk; \
-         the cluster continues while a majority of voters is running"
+        "voter {node} (directory id {directory}) has an empty metadata log and must not vote again; restore its original disk, \
+         or empty the whole log directory so that the node rejoins with a new directory id"
     )]
     Emptied { node: NodeId, directory: Uuid },
 
     #[error(
-        "node {asked} reports node {node} as quorum leader in epoch {epoch}, but this process never led it: another process \
-         runs with this node.id, or this is another disk; make node.id unique, or restore the original disk"
+        "node {node} is quorum leader in epoch {epoch}, but this process never led it: another process runs with this node.id; \
+         make node.id unique"
     )]
-    LedByDouble {
-        node: NodeId,
-        asked: NodeId,
-        epoch: Epoch,
-    },
+    LedByDouble { node: NodeId, epoch: Epoch },
 
     #[error(
-        "quorum leader {node} belongs to another cluster, not {cluster}; check controller.quorum.voters and log.dirs"
+        "the controllers belong to another cluster, not {cluster}; check the controller.quorum settings and log.dirs"
     )]
-    StrangeQuorum { node: NodeId, cluster: String },
+    StrangeQuorum { cluster: String },
 
     #[error(
         "the leader's metadata log diverges in epoch {epoch} at offset {leader}, below the local high watermark {committed}: \

@@ -213,8 +213,7 @@ impl Raft {
             Content::Control(records) => {
                 for record in records {
                     if let ControlRecord::Voters(voters) = record {
-                        self.voters = voters.clone();
-                        self.has_voters = true;
+                        self.set_voters(voters.clone(), entry.base_offset);
                     }
                 }
             }

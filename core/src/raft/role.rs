@@ -40,7 +40,7 @@ pub(super) enum Role {
     /// A voter that may have led this epoch in an earlier incarnation: entries of the epoch that nobody here remembers
     /// may exist, so it never leads this epoch again nor votes for another in it.
     Resigned,
-    /// Not a voter: never votes, never counts.
+    /// Not a voter according to its own log. It votes only for a candidate whose later log lists it.
     Observer {
         /// The leader of this epoch, where known.
         leader: Option<NodeId>,
@@ -125,6 +125,8 @@ pub(super) struct Votes {
     rejected: BTreeSet<NodeId>,
     /// The election that founds a cluster: nobody may be missing, or a majority that lost its disks could found it anew.
     needs_all: bool,
+    /// Bootstrap servers that must agree in addition to the voters.
+    witnesses: Vec<NodeId>,
 }
 
 impl Votes {
@@ -142,6 +144,15 @@ impl Votes {
         if voters.contains(from) {
             self.granted.insert(from.id);
         }
+    }
+
+    pub(super) fn require_witnesses(&mut self, witnesses: &[NodeId]) {
+        self.witnesses = witnesses.to_vec();
+    }
+
+    /// Notes a bootstrap server's pre-vote, which counts only if that server is a witness.
+    pub(super) fn confirm(&mut self, server: NodeId) {
+        self.granted.insert(server);
     }
 
     /// Notes a refused vote.
@@ -169,7 +180,9 @@ impl Votes {
         let granted = voters
             .iter()
             .filter(|voter| self.granted.contains(&voter.id));
-        !voters.is_empty() && granted.count() >= self.needed(voters)
+        !voters.is_empty()
+            && granted.count() >= self.needed(voters)
+            && self.witnesses.iter().all(|id| self.granted.contains(id))
     }
 
     /// Returns whether so many have refused that the rest is not enough.

@@ -93,6 +93,11 @@ impl Raft {
         if counts {
             let (replica, end) = (request.replica, request.fetch.end);
             leader.on_durable(&self.voters, replica, end);
+            if cx.planted.has(Planted::B125)
+                && let Some(old) = self.voters.get(replica.id)
+            {
+                leader.on_durable(&self.voters, old.key(), end);
+            }
             leader.on_fetched(replica, end, log_end, (now, cx.now.wall));
         }
         self.commit_by_majority(cx);
@@ -330,6 +335,17 @@ impl Raft {
         if let Role::Leader(leader) = &self.role {
             let committed: Option<Offset> = if cx.planted.has(Planted::B27) {
                 leader.held_by_majority(&self.voters)
+            } else if cx.planted.has(Planted::B40) {
+                leader.committed(self.committed_voters.as_ref().unwrap_or(&self.voters))
+            } else if cx.planted.has(Planted::B41) && !self.voters.contains(self.local.key) {
+                let mut ends: Vec<Offset> = leader
+                    .counted_ends()
+                    .into_iter()
+                    .map(|(_, end)| end)
+                    .collect();
+                ends.push(self.log.flushed_end());
+                ends.sort_unstable();
+                ends.into_iter().nth_back(self.voters.majority() - 1)
             } else {
                 leader.committed(&self.voters)
             };

@@ -52,17 +52,16 @@ impl Raft {
                 voter: self.voters.get(voter).map(Voter::key),
                 leader: self.local.key.id,
                 epoch: self.epoch,
-                endpoints: self.own_endpoints(),
+                endpoints: self.local_endpoints().to_vec(),
             });
             self.send(cx, voter, CallKind::Begin, request);
         }
     }
 
-    fn own_endpoints(&self) -> Vec<super::voters::Endpoint> {
-        self.voters
-            .get(self.local.key.id)
-            .map(|voter| voter.endpoints.clone())
-            .unwrap_or_default()
+    /// A leader that this replica's log does not list yet must name the cluster, which the caller has compared.
+    fn may_be_leader(&self, leader: NodeId, cluster_id: Option<&String>) -> bool {
+        self.voters.get(leader).is_some()
+            || cluster_id.is_some() && !(self.is_only_voter() && self.is_elected())
     }
 
     /// Returns when a leader must look at its voters again.
@@ -90,9 +89,17 @@ impl Raft {
         request: &BeginQuorumEpochRequest,
     ) {
         let error = match request.voter {
-            Some(voter) if !self.is_local(voter) => ErrorCode::InvalidVoterKey,
+            Some(voter) if !self.is_local(voter) => {
+                // The request is for this node's previous disk, and is the quickest way to find the leader.
+                if voter.id == self.local.key.id && self.voters.get(request.leader).is_some() {
+                    self.learn(cx, request.epoch, Some(request.leader));
+                }
+                ErrorCode::InvalidVoterKey
+            }
             _ if request.epoch < self.epoch => ErrorCode::FencedLeaderEpoch,
-            _ if self.voters.get(request.leader).is_none() => ErrorCode::InconsistentVoterSet,
+            _ if !self.may_be_leader(request.leader, request.cluster_id.as_ref()) => {
+                ErrorCode::InconsistentVoterSet
+            }
             _ => {
                 self.learn(cx, request.epoch, Some(request.leader));
                 ErrorCode::None
@@ -129,7 +136,7 @@ impl Raft {
     ) {
         let error = if request.epoch < self.epoch {
             ErrorCode::FencedLeaderEpoch
-        } else if self.voters.get(request.leader).is_none() {
+        } else if !self.may_be_leader(request.leader, request.cluster_id.as_ref()) {
             ErrorCode::InconsistentVoterSet
         } else {
             ErrorCode::None
@@ -250,7 +257,7 @@ impl Raft {
                 leader: self.local.key.id,
                 epoch,
                 preferred: preferred.clone(),
-                endpoints: self.own_endpoints(),
+                endpoints: self.local_endpoints().to_vec(),
             });
             self.send(cx, voter, CallKind::End, request);
         }

@@ -42,7 +42,10 @@ impl Raft {
 
     /// Returns when a role has waited long enough.
     fn patience(&mut self, now: Instant) -> Option<Instant> {
-        if self.is_only_voter() {
+        // A voter that the removal of its leader leaves alone still needs a timeout.
+        if self.is_only_voter()
+            && matches!(self.role, Role::Prospective { .. } | Role::Candidate { .. })
+        {
             return None;
         }
         match &self.role {
@@ -71,11 +74,9 @@ impl Raft {
     }
 
     pub(super) fn is_only_voter(&self) -> bool {
-        self.voters.len() == 1 && self.voters.contains(self.local.key)
-    }
-
-    pub(super) fn is_voter(&self) -> bool {
-        self.voters.contains(self.local.key)
+        self.voters.len() == 1
+            && self.voters.contains(self.local.key)
+            && (self.has_voters || self.peers.witnesses.is_empty())
     }
 
     /// Makes the state that follows in an epoch out of what is known of it.
@@ -116,7 +117,7 @@ impl Raft {
     /// Takes note of an epoch, and of its leader, that a peer told.
     pub(super) fn learn(&mut self, cx: &mut RaftContext<'_>, epoch: Epoch, leader: Option<NodeId>) {
         let local = self.local.key.id;
-        let leader = leader.filter(|id| *id != local && self.voters.get(*id).is_some());
+        let leader = leader.filter(|id| *id != local);
         if epoch > self.epoch {
             match leader {
                 Some(leader) => self.become_follower(cx, epoch, leader),
@@ -267,10 +268,13 @@ impl Raft {
 
     fn ask_for_votes(&mut self, cx: &RaftContext<'_>, votes: &Votes, is_pre_vote: bool) {
         let now = cx.now.instant;
+        // Their responses lead a voter with an outdated voter set to the leader.
+        let servers = self.peers.bootstrap_servers.iter().filter(|_| is_pre_vote);
         let asked: Vec<NodeId> = self
             .voters
             .iter()
             .map(|voter| voter.id)
+            .chain(servers.copied())
             .filter(|id| votes.is_open(*id) && self.calls.may_call(*id, now))
             .collect();
         for voter in asked {

@@ -102,7 +102,12 @@ impl Raft {
             }
             Some(Cut::All(id, snapshot)) => {
                 self.installing = None;
+                let superseded =
+                    (cx.planted.has(Planted::B38) && self.has_voters).then(|| self.voters.clone());
                 self.adopt(id, *snapshot);
+                if let Some(voters) = superseded {
+                    self.voters = voters;
+                }
                 self.wanted_start = id.end_offset;
                 self.snapshots.remove_before(cx.storage, id.end_offset);
                 if matches!(self.phase, Phase::Loading(_)) {
@@ -126,6 +131,8 @@ impl Raft {
         let last_voters = self.uncommitted.iter().rev().find_map(voters_of);
         let known = last_voters.or_else(|| self.committed_voters.clone());
         self.has_voters = known.is_some();
+        self.membership.removed_at.take_if(|at| *at >= end);
+        self.membership.has_changed = true;
         self.voters = known.unwrap_or_else(|| self.config.voters.clone());
         let is_data = |entry: &Entry| matches!(entry.content, Content::Data(_));
         self.has_data = self.has_committed_data || self.uncommitted.iter().any(is_data);
@@ -135,6 +142,8 @@ impl Raft {
     pub(super) fn adopt(&mut self, id: SnapshotId, snapshot: Snapshot) {
         self.uncommitted.clear();
         self.voters = snapshot.voters.clone();
+        self.membership.removed_at = None;
+        self.membership.has_changed = true;
         self.committed_voters = Some(snapshot.voters);
         self.has_voters = true;
         self.has_data = true;
@@ -148,26 +157,9 @@ impl Raft {
             records: snapshot.records,
         });
     }
-
-    /// Refuses voters that show this node to have another disk than its cluster knows, or an emptied one.
-    pub(super) fn check_voters(&self, voters: &VoterSet) -> Result<(), Refusal> {
-        self.check_first_voters(voters)?;
-        let local = self.local.key;
-        match voters.get(local.id) {
-            Some(voter) if !voter.is(local) => Err(Refusal::OtherDirectory {
-                node: local.id,
-                recorded: voter.key().directory,
-                own: local.directory,
-            }),
-            None if self.config.voters.get(local.id).is_some() => {
-                Err(Refusal::NotAVoter { node: local.id })
-            }
-            Some(_) | None => Ok(()),
-        }
-    }
 }
 
-fn voters_of(entry: &Entry) -> Option<VoterSet> {
+pub(super) fn voters_of(entry: &Entry) -> Option<VoterSet> {
     let Content::Control(records) = &entry.content else {
         return None;
     };

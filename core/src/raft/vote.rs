@@ -111,8 +111,12 @@ impl Raft {
         {
             return Some(ErrorCode::InvalidVoterKey);
         }
-        // Whoever is no voter must not even move the epoch; nor does a voter with another disk.
-        if !self.voters.contains(request.candidate) {
+        // A candidate that this replica's log rules out must not even move the epoch. A later log may hold a later voter set.
+        let may_be_new = request.cluster_id.is_some()
+            && request.voter == Some(self.local.key)
+            && request.last > self.last_position();
+        let is_witness = request.is_pre_vote && request.voter.is_none() && self.is_empty();
+        if !(self.voters.contains(request.candidate) || may_be_new || is_witness) {
             return Some(ErrorCode::InconsistentVoterSet);
         }
         None
@@ -128,7 +132,9 @@ impl Raft {
             last >= own
         };
         let is_founding = last == LogPosition::default();
-        let is_entitled = self.has_voters || is_founding || self.ballot.latest().is_founder;
+        let is_entitled = (self.has_voters && own.end >= self.membership.history_end)
+            || is_founding
+            || self.ballot.latest().is_founder;
         is_up_to_date && is_entitled
     }
 
@@ -140,15 +146,16 @@ impl Raft {
             | Role::Prospective { .. }
             | Role::Candidate { .. }
             | Role::Resigned => true,
-            Role::Follower { .. } => !self.following.has_fetched,
-            Role::Leader(_) | Role::Observer { .. } => false,
+            Role::Follower { .. } | Role::Observer { .. } => !self.following.has_fetched,
+            Role::Leader(_) => false,
         };
         may_leave && self.may_support(cx, request.last)
     }
 
     /// Returns whether a candidate gets the vote of an epoch.
     fn votes(&self, cx: &RaftContext<'_>, request: &VoteRequest, state: &ElectionState) -> bool {
-        if !self.is_voter() {
+        // A new voter may be needed for a majority before it has fetched its own addition.
+        if !self.is_voter() && request.voter != Some(self.local.key) {
             return false;
         }
         match state.voted {
@@ -179,11 +186,14 @@ impl Raft {
         error: ErrorCode,
         granted: bool,
     ) -> Result<(), Refusal> {
-        let Some(voter) = self.voters.get(from).map(super::voters::Voter::key) else {
-            return Ok(());
-        };
+        let voter = self.voters.get(from).map(super::voters::Voter::key);
         let is_answer = match error {
             ErrorCode::None => true,
+            ErrorCode::InconsistentVoterSet
+                if voter.is_none() || !self.has_voters && self.epoch.0 > 0 =>
+            {
+                true
+            }
             ErrorCode::InvalidVoterKey
             | ErrorCode::InconsistentVoterSet
             | ErrorCode::InconsistentClusterId => {
@@ -199,10 +209,10 @@ impl Raft {
             self.retry_later(cx, from);
             return Ok(());
         }
-        if error == ErrorCode::None && granted {
-            votes.grant(&self.voters, voter);
-        } else {
-            votes.reject(from);
+        match (error == ErrorCode::None && granted, voter) {
+            (true, Some(voter)) => votes.grant(&self.voters, voter),
+            (true, None) => votes.confirm(from),
+            (false, _) => votes.reject(from),
         }
         if votes.are_lost(&self.voters) {
             self.on_election_lost(cx);

@@ -179,7 +179,7 @@ fn check_controllers(
     }
 }
 
-/// Tells other controllers where one listens. They connect to what `controller.quorum.voters` says: this is only shown.
+/// Tells other controllers where one listens. An entry in `controller.quorum.voters` overrides this.
 fn advertise_in_quorum(bound: Endpoint, advertised: Option<&[Endpoint]>) -> ListenerConfig {
     let mut advertised = advertised.unwrap_or(&[]).iter();
     let told = advertised

@@ -161,17 +161,25 @@ impl NodeConfig {
             .iter()
             .map(ToString::to_string)
             .collect();
-        let (node_id, voters) = quorum::read(&settings, roles, &mut problems);
-        let has_peers = voters.len() > 1;
+        let (node_id, mut voters) = quorum::read(&settings, roles, &mut problems);
+        let has_peers = voters.len() != 1 || quorum::bootstrap_servers(&settings).len() > 1;
         let listeners = listeners::read(&settings, roles, has_peers, &mut problems, &mut notes);
-        quorum::check_bootstrap(&settings, roles, &listeners, &mut problems);
+        if voters.is_empty() {
+            voters.extend(quorum::initial_voter(
+                &settings,
+                node_id,
+                &listeners,
+                &mut problems,
+            ));
+        }
         note_other_port(node_id, &voters, &listeners, &mut notes);
         let log_dirs = log_dirs(&settings, &mut problems, &mut notes);
         if !problems.0.is_empty() {
             return Err(SettingsError::Refused(problems));
         }
         let mut properties = properties(&settings);
-        if voters.iter().all(|voter| voter.node_id == node_id)
+        if !has_peers
+            && voters.iter().all(|voter| voter.node_id == node_id)
             && !listeners.iter().any(ListenerConfig::is_controller)
         {
             // No other broker can join this node, so Kafka's default of 3 could never be met.

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 
-use seedlog_core::{broker::Voter, config::StaticConfig, ids::NodeId};
+use seedlog_core::{broker::Voter, client::Address, config::StaticConfig, ids::NodeId};
 
 use super::{
     ListenerConfig, Problems, items,
@@ -42,6 +42,7 @@ pub(super) fn read(
     problems: &mut Problems,
 ) -> (NodeId, Vec<Voter>) {
     let voters = read_voters(settings, problems);
+    let servers = bootstrap_servers(settings);
     let id = settings
         .text("node.id")
         .map(|text| text.trim().parse::<i32>());
@@ -52,7 +53,7 @@ pub(super) fn read(
             return (NodeId(LONE_NODE), voters);
         }
         (None, [only]) if roles.controller => only.node_id,
-        (None, []) => NodeId(LONE_NODE),
+        (None, []) if servers.len() <= usize::from(roles.controller) => NodeId(LONE_NODE),
         (None, _) => {
             problems.add(
                 "node.id is missing: each node of a cluster needs a unique id; a controller uses its id from \
@@ -61,6 +62,9 @@ pub(super) fn read(
             return (NodeId(LONE_NODE), voters);
         }
     };
+    if voters.is_empty() && !servers.is_empty() {
+        return (node_id, voters);
+    }
     check_membership(roles, node_id, &voters, problems);
     if voters.is_empty() {
         return (node_id, vec![alone(node_id)]);
@@ -73,7 +77,8 @@ fn check_membership(roles: Roles, node_id: NodeId, voters: &[Voter], problems: &
     let votes = voters.iter().any(|voter| voter.node_id == node_id);
     if voters.is_empty() && !roles.controller {
         problems.add(
-            "process.roles=broker needs controllers: set controller.quorum.voters=ID@HOST:PORT[,ID@HOST:PORT]…, or \
+            "process.roles=broker needs controllers: set controller.quorum.bootstrap.servers=HOST:PORT,… or \
+             controller.quorum.voters=ID@HOST:PORT[,ID@HOST:PORT]…, or \
              process.roles=broker,controller for a single node",
         );
     } else if votes && !roles.controller {
@@ -83,42 +88,43 @@ fn check_membership(roles: Roles, node_id: NodeId, voters: &[Voter], problems: &
         ));
     } else if !voters.is_empty() && !votes && roles.controller {
         problems.add(format!(
-            "node {node_id} is not among controller.quorum.voters, and voters cannot be added after bootstrap: correct \
-             node.id, or join as a broker by setting process.roles=broker and removing any controller listener from listeners"
+            "node {node_id} is not among controller.quorum.voters: correct node.id, or, to add a controller to a running \
+             cluster, replace that setting with controller.quorum.bootstrap.servers"
         ));
     }
 }
 
-/// Checks `controller.quorum.bootstrap.servers`: it names where voters are asked for, and no voter. Here the voters are
-/// settings of every node, so it says something only where a node is its own quorum.
-pub(super) fn check_bootstrap(
+pub(super) fn bootstrap_servers(settings: &StaticConfig) -> Vec<&str> {
+    items(
+        settings
+            .text("controller.quorum.bootstrap.servers")
+            .unwrap_or(""),
+    )
+    .collect()
+}
+
+/// Without a voter list, the bootstrap server that sorts first is the only voter of a new cluster. Returns it if it is this node.
+pub(super) fn initial_voter(
     settings: &StaticConfig,
-    roles: Roles,
+    node_id: NodeId,
     listeners: &[ListenerConfig],
     problems: &mut Problems,
-) {
-    let is_set = |name| {
-        settings
-            .text(name)
-            .is_some_and(|text| items(text).next().is_some())
-    };
-    if is_set("controller.quorum.voters") || !roles.controller {
-        return;
+) -> Option<Voter> {
+    let servers = bootstrap_servers(settings);
+    let is_first = is_here(servers.iter().min()?, listeners);
+    if is_first && servers.len() == 1 {
+        return Some(alone(node_id));
     }
-    let servers = settings.text("controller.quorum.bootstrap.servers");
-    let servers: Vec<&str> = items(servers.unwrap_or("")).collect();
-    let cure = "set the same controller.quorum.voters=ID@HOST:PORT,… on every node, because dynamic quorums are not supported in this release";
-    match servers[..] {
-        [] => {}
-        [only] if is_here(only, listeners) => {}
-        [only] => problems.add(format!(
-            "controller.quorum.bootstrap.servers lists {only}, which is not a controller listener of this node: {cure}; for a \
-             single node, remove the setting"
-        )),
-        _ => problems.add(format!(
-            "controller.quorum.bootstrap.servers lists several nodes: {cure}"
-        )),
+    if settings.text("node.id").is_none() && problems.0.is_empty() {
+        problems.add("node.id is missing: a node that joins through controller.quorum.bootstrap.servers needs a unique id");
     }
+    for error in servers
+        .iter()
+        .filter_map(|server| server.parse::<Address>().err())
+    {
+        problems.add(format!("controller.quorum.bootstrap.servers: {error}"));
+    }
+    is_first.then(|| alone(node_id))
 }
 
 /// Returns whether an address is that of a controller listener of this node.
@@ -137,7 +143,13 @@ fn is_here(server: &str, listeners: &[ListenerConfig]) -> bool {
                 || (host, port) == bound
                 || (port == listener.port || port == listener.advertised_port)
                     && is_of_this_machine(host)
+                    && !is_other_address(host, bound.0)
         })
+}
+
+/// Returns whether a listener is bound to one IP address and `host` is another, as with several nodes on 127.0.0.x.
+fn is_other_address(host: &str, bound: &str) -> bool {
+    matches!((host.parse::<IpAddr>(), bound.parse::<IpAddr>()), (Ok(host), Ok(bound)) if host != bound && !bound.is_unspecified())
 }
 
 /// Returns whether a host has an address of this machine: only such a one can be bound.

@@ -345,12 +345,12 @@ fn roles_voters_and_listeners_must_agree() {
             "needs controllers",
         ),
         (
-            format!("{both}\ncontroller.quorum.bootstrap.servers=a:9093,b:9093"),
-            "controller.quorum.voters=",
+            format!("{both}\ncontroller.quorum.bootstrap.servers=a:9093,b\nnode.id=1"),
+            "controller.quorum.bootstrap.servers: ",
         ),
         (
             format!("{both}\ncontroller.quorum.bootstrap.servers=192.0.2.1:9093"),
-            "not a controller listener of this node",
+            "node.id is missing",
         ),
         (
             format!("{VOTERS}{both}\nnode.id=1\ninter.broker.listener.name=CONTROLLER"),
@@ -366,6 +366,16 @@ fn roles_voters_and_listeners_must_agree() {
     ] {
         let message = refusal(&format!("{lines}\n"));
         assert!(message.contains(words), "{lines}: {message}");
+    }
+}
+
+#[test]
+fn only_the_bootstrap_server_that_sorts_first_is_an_initial_voter() {
+    for (host, voters) in [("127.0.0.1", 1), ("127.0.0.2", 0), ("127.0.0.3", 0)] {
+        let config = settings(&format!("node.id=7\nlog.dirs=/d\nprocess.roles=controller\nlisteners=CONTROLLER://{host}:9093\n\
+             controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.2:9093,127.0.0.1:9093")).unwrap();
+        assert_eq!(config.voters.len(), voters, "{host}");
+        assert!(!config.broker_config(&[]).is_alone());
     }
 }
 

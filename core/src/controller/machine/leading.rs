@@ -22,7 +22,7 @@ use crate::{
 pub(super) struct Leading {
     pub(super) epoch: Epoch,
     pub(super) speculative: MetadataImage,
-    /// Where the first record of this leadership stands.
+    /// The offset after the quorum's latest control record.
     begins_at: Offset,
     /// The offset after the last record decided on.
     pub(super) log_end: Offset,
@@ -99,6 +99,14 @@ impl Leading {
             self.append(vec![NoOpV1::default().into()], outputs);
         }
         self.log_end.saturating_sub(1)
+    }
+
+    pub(super) fn on_control_records(&mut self, end: Offset) {
+        assert!(
+            self.open.is_empty() && self.appended == self.batches.len(),
+            "a control record takes the offset of a decided record"
+        );
+        (self.begins_at, self.log_end) = (end, end);
     }
 
     /// Hands out what this turn has decided.

@@ -135,6 +135,13 @@ impl Controller {
         self.committed_end = self.committed_end.max(end);
     }
 
+    /// Notes that the quorum appended records of its own up to `end`, after every batch decided so far.
+    pub(crate) fn on_control_records(&mut self, end: Offset) {
+        if let Some(leading) = &mut self.leading {
+            leading.on_control_records(end);
+        }
+    }
+
     /// Begins to decide; the next record will stand at `log_end`.
     ///
     /// # Panics
@@ -212,6 +219,7 @@ impl Controller {
             return self.outputs.push_back(reply);
         };
         let mut decision = match request {
+            AnyRequest::Voters(_) => unreachable!("the quorum leader decides on voters"),
             AnyRequest::Public(request) => return self.handle(now, ticket, request),
             AnyRequest::AllocateProducerIds(ref data) => {
                 allocate_producer_ids(image, data).map(AnyReply::response)

@@ -1,0 +1,181 @@
+//! Keeps this controller's own entry in the voter set current, and reports changes of the set.
+
+use super::plan::KRAFT_VERSION;
+use crate::{
+    boundary::BrokerConfig,
+    cluster::{Cluster, ClusterEvent, Purpose},
+    controller::{AnyRequest, Capability, VoterRequest},
+    event::Event,
+    protocol::messages::{add_raft_voter_request as add, update_raft_voter_request as update},
+    raft::{ReplicaKey, VoterSet},
+    time::Instant,
+};
+
+/// The minimum time between two requests. The quorum's fetches wake this node, so it needs no deadline.
+const BACKOFF_MS: u64 = 250;
+/// How long a controller may be an observer, or its configuration out of date, before a warning.
+const WARN_AFTER_MS: u64 = 10_000;
+
+#[derive(Debug)]
+pub(in crate::cluster) struct Joining {
+    is_controller: bool,
+    /// With an empty disk this node would bootstrap a cluster without contacting any peer.
+    pub(super) is_standalone: bool,
+    auto_join: bool,
+    next_request: Instant,
+    reported: VoterSet,
+    /// When to look for reasons to warn; set by each change of the voter set.
+    review_at: Option<Instant>,
+}
+
+impl Joining {
+    pub(in crate::cluster) fn new(config: &BrokerConfig) -> Self {
+        let auto_join = config.properties.get("controller.quorum.auto.join.enable");
+        Self {
+            is_controller: config
+                .listeners
+                .iter()
+                .any(|listener| listener.is_controller()),
+            is_standalone: config.is_alone(),
+            auto_join: auto_join.is_some_and(|text| text.trim().eq_ignore_ascii_case("true")),
+            next_request: Instant::ORIGIN,
+            reported: VoterSet::default(),
+            review_at: None,
+        }
+    }
+}
+
+impl Cluster {
+    /// Emits a change of the voter set; returns whether there was one.
+    pub(in crate::cluster) fn report_voters(&mut self, now: Instant) -> bool {
+        if !self.raft.take_voters_changed() || *self.raft.voters() == self.joining.reported {
+            return false;
+        }
+        self.joining.reported = self.raft.voters().clone();
+        self.joining.review_at = Some(now.plus_millis(WARN_AFTER_MS));
+        let voters = self
+            .raft
+            .voters()
+            .iter()
+            .map(|voter| (voter.id, voter.key().directory))
+            .collect();
+        self.events
+            .push_back(ClusterEvent::Told(Event::VotersChanged { voters }));
+        true
+    }
+
+    /// Requests a change if the voter set has another directory or address for this node, or lacks it.
+    pub(in crate::cluster) fn maintain_own_voter(&mut self, now: Instant) {
+        // A combined node registers first, which fails while another process has its id.
+        let is_unregistered = self.registration.as_ref().is_some_and(|own| !own.is_read());
+        if now < self.joining.next_request || is_unregistered || !self.raft.is_current() {
+            return;
+        }
+        self.joining.next_request = now.plus_millis(BACKOFF_MS);
+        if self.joining.review_at.take_if(|at| *at <= now).is_some() {
+            self.review_membership();
+        }
+        if self.joining.is_controller
+            && self.image().supports(Capability::VoterChanges)
+            && !self
+                .errands
+                .has(|purpose| matches!(purpose, Purpose::OwnVoter))
+            && let Some(request) = self.own_voter_request()
+        {
+            self.errands.add(
+                now,
+                AnyRequest::Voters(request),
+                Purpose::OwnVoter,
+                self.quorum_timeout_ms.saturating_mul(3),
+            );
+        }
+    }
+
+    const fn local_key(&self) -> ReplicaKey {
+        ReplicaKey {
+            id: self.node_id,
+            directory: self.directory,
+        }
+    }
+
+    fn own_voter_request(&self) -> Option<VoterRequest> {
+        let (entry, endpoints) = (
+            self.raft.voters().get(self.node_id),
+            self.raft.local_endpoints(),
+        );
+        if entry.is_some_and(|entry| entry.is(self.local_key()) && entry.endpoints == endpoints) {
+            return None;
+        }
+        let cluster_id = Some(self.cluster_id.clone()?.into());
+        if entry.is_some() || self.is_on_roster(self.node_id) {
+            let listeners = endpoints.iter().map(|at| {
+                update::Listener::default()
+                    .with_name(at.name.clone().into())
+                    .with_host(at.host.clone().into())
+                    .with_port(at.port)
+            });
+            return Some(VoterRequest::Update(update::UpdateRaftVoterRequestData {
+                cluster_id,
+                current_leader_epoch: self.raft.epoch().0,
+                voter_id: self.node_id.0,
+                voter_directory_id: self.directory.into(),
+                listeners: listeners.collect(),
+                k_raft_version_feature: update::KRaftVersionFeature::default()
+                    .with_max_supported_version(KRAFT_VERSION),
+                ..Default::default()
+            }));
+        }
+        let listeners = endpoints.iter().map(|at| {
+            add::Listener::default()
+                .with_name(at.name.clone().into())
+                .with_host(at.host.clone().into())
+                .with_port(at.port)
+        });
+        self.joining.auto_join.then(|| {
+            VoterRequest::Add(add::AddRaftVoterRequestData {
+                cluster_id,
+                voter_id: self.node_id.0,
+                voter_directory_id: self.directory.into(),
+                listeners: listeners.collect(),
+                ack_when_committed: false,
+                ..Default::default()
+            })
+        })
+    }
+
+    fn review_membership(&mut self) {
+        let voters = self.raft.voters().clone();
+        if self.joining.is_controller && !voters.contains(self.local_key()) {
+            let remedy = match self.image().require(Capability::VoterChanges) {
+                Err(message) => message,
+                Ok(()) if self.own_voter_request().is_some() => {
+                    "the leader has not accepted it; check that node.id is unique, that the leader can reach this node's controller \
+                     listener, and that the leader's configuration names more controllers than itself".to_owned()
+                }
+                Ok(()) => "add it with `kafka-metadata-quorum add-controller`, or set controller.quorum.auto.join.enable=true".to_owned(),
+            };
+            self.warn(format!(
+                "this controller is an observer, not a voter: {remedy}"
+            ));
+        }
+        if self.joining.is_standalone && voters.len() > 1 {
+            self.warn(
+                "this controller is configured without peers and would bootstrap a second cluster if it lost its disk: list all \
+                 controllers in controller.quorum.bootstrap.servers".to_owned(),
+            );
+        }
+        for voter in voters.iter() {
+            if let Some((dialled, advertised)) = self
+                .addresses
+                .of(voter)
+                .zip(self.addresses.select(&voter.endpoints))
+                && dialled != advertised
+            {
+                self.warn(format!(
+                    "controller.quorum.voters has {dialled} for voter {}, but the voter set has {advertised}; this node dials {dialled}",
+                    voter.id
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Changes of the voter set (KIP-853).
+//!
+//! A voter set takes effect when it is appended. The leader changes one voter at a time, and only after it has committed both
+//! the previous change and an entry of its own epoch, so any two majorities that can act overlap.
+
+use crate::{
+    ids::{NodeId, Offset},
+    planted::Planted,
+    time::Instant,
+};
+
+use super::{
+    Phase, Raft,
+    config::RaftContext,
+    control::ControlRecord,
+    entry::Content,
+    refusal::Refusal,
+    role::Role,
+    voters::{Endpoint, ReplicaKey, VoterSet},
+};
+
+/// Settings beyond those of the public [`RaftConfig`](super::RaftConfig).
+#[derive(Debug, Default)]
+pub(crate) struct PeerSettings {
+    /// This node's controller listeners.
+    pub(crate) endpoints: Vec<Endpoint>,
+    /// Placeholder ids, all negative, under which the host dials `controller.quorum.bootstrap.servers`.
+    pub(crate) bootstrap_servers: Vec<NodeId>,
+    /// The bootstrap servers that must confirm an empty log before this node bootstraps a cluster.
+    pub(crate) witnesses: Vec<NodeId>,
+    /// `controller.quorum.fetch.snapshot.max.bytes`.
+    pub(crate) snapshot_chunk_bytes: Option<u32>,
+}
+
+/// What this replica knows about its own membership, apart from the voter set.
+#[derive(Debug, Default)]
+pub(super) struct Membership {
+    /// The offset of the latest voter set, if that removed this replica.
+    pub(super) removed_at: Option<Offset>,
+    /// The leader's high watermark when this replica began to fetch into an empty log. A voter set below it that lists this
+    /// replica proves that the replica lost its log.
+    pub(super) history_end: Offset,
+    /// Whether the voter set may have changed since the host last looked.
+    pub(super) has_changed: bool,
+}
+
+impl Raft {
+    /// Must be called before [`Self::start`].
+    pub(crate) fn configure_peers(&mut self, settings: PeerSettings) {
+        self.peers = settings;
+    }
+
+    /// Returns where this node listens, which the voter set may not reflect yet.
+    pub(crate) fn local_endpoints(&self) -> &[Endpoint] {
+        match self.voters.get(self.local.key.id) {
+            Some(voter) if self.peers.endpoints.is_empty() => &voter.endpoints,
+            _ => &self.peers.endpoints,
+        }
+    }
+
+    /// Returns whether this replica has won its epoch, even if it has committed nothing in it.
+    pub(crate) const fn is_elected(&self) -> bool {
+        matches!(self.phase, Phase::Running)
+            && !self.is_closing
+            && matches!(&self.role, Role::Leader(leader) if leader.has_begun)
+    }
+
+    /// Returns whether this replica leads, or has everything that its leader reported as committed.
+    pub(crate) fn is_current(&self) -> bool {
+        let reported = self.following.high_watermark;
+        self.is_leader()
+            || self.has_voters
+                && !self.is_closing
+                && reported.is_some_and(|end| end > 0 && self.high_watermark >= end)
+    }
+
+    /// Returns whether this leader has committed its epoch and the previous change.
+    pub(crate) fn may_change_voters(&self) -> bool {
+        self.is_leader()
+            && matches!(&self.role, Role::Leader(leader) if leader.is_settled(self.high_watermark))
+    }
+
+    /// Returns whether a replica is this leader, or has fetched from it within the fetch timeout.
+    pub(crate) fn is_fetching(&self, replica: ReplicaKey, now: Instant) -> bool {
+        self.recent_end(replica, now).is_some()
+    }
+
+    /// Returns whether a replica is fetching and has every committed entry.
+    pub(crate) fn has_caught_up(&self, replica: ReplicaKey, now: Instant) -> bool {
+        self.recent_end(replica, now) >= Some(self.high_watermark)
+    }
+
+    /// Returns whether a voter has let a whole fetch timeout of this epoch pass.
+    pub(crate) fn is_silent(&self, voter: NodeId, now: Instant) -> bool {
+        matches!(&self.role, Role::Leader(leader) if self.timing.fetch_end(leader.heard_of(voter)) <= now)
+    }
+
+    fn recent_end(&self, replica: ReplicaKey, now: Instant) -> Option<Offset> {
+        let Role::Leader(leader) = &self.role else {
+            return None;
+        };
+        if replica == self.local.key {
+            return Some(self.log.end());
+        }
+        let fetched = leader.progress(replica)?;
+        (now < self.timing.fetch_end(fetched.heard)).then_some(fetched.end)
+    }
+
+    /// Appends a voter set and returns the new log end. Requires [`Self::may_change_voters`].
+    pub(crate) fn change_voters(&mut self, cx: &mut RaftContext<'_>, voters: VoterSet) -> Offset {
+        assert!(
+            self.may_change_voters() || cx.planted.has(Planted::B39),
+            "voter changes overlap"
+        );
+        let only_in = |one: &VoterSet, other: &VoterSet| {
+            one.iter()
+                .filter(|voter| !other.contains(voter.key()))
+                .count()
+        };
+        assert!(
+            !voters.is_empty()
+                && only_in(&voters, &self.voters) + only_in(&self.voters, &voters) <= 1,
+            "a change adds or removes at most one voter, and never the last"
+        );
+        let offset = self.log.end();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.on_voters_changed(&voters, offset);
+        }
+        self.set_voters(voters.clone(), offset);
+        let appended =
+            self.append_content(cx, Content::Control(vec![ControlRecord::Voters(voters)]));
+        self.finish(cx, appended.map(|_| ()));
+        self.log.end()
+    }
+
+    /// Puts the voter set at `offset` of the log into effect.
+    pub(super) fn set_voters(&mut self, voters: VoterSet, offset: Offset) {
+        let local = self.local.key;
+        let is_removed = self.has_voters && self.voters.contains(local) && !voters.contains(local);
+        self.membership.removed_at = is_removed.then_some(offset);
+        self.voters = voters;
+        self.has_voters = true;
+        self.membership.has_changed = true;
+    }
+
+    /// Returns whether the voter set may have changed since the last call. The sets that a start replays are skipped.
+    pub(crate) fn take_voters_changed(&mut self) -> bool {
+        matches!(self.phase, Phase::Running)
+            && self.has_voters
+            && std::mem::take(&mut self.membership.has_changed)
+    }
+
+    /// Returns whether this replica may stand for election. A removed voter may until its removal is committed, because it could
+    /// be the only replica with a log that can win. Its own vote and log do not count.
+    pub(super) fn is_voter(&self) -> bool {
+        self.voters.contains(self.local.key)
+            || self.membership.removed_at >= Some(self.high_watermark)
+    }
+
+    /// Adapts the role after this replica has entered or left the voter set.
+    pub(super) fn align_role(&mut self, cx: &RaftContext<'_>) {
+        match (&self.role, self.is_voter()) {
+            // The fetch loop goes on undisturbed.
+            (&Role::Follower { leader }, false) => {
+                self.role = Role::Observer {
+                    leader: Some(leader),
+                }
+            }
+            (
+                &Role::Observer {
+                    leader: Some(leader),
+                },
+                true,
+            ) => self.role = Role::Follower { leader },
+            (Role::Leader(_), false) => self.resign(cx),
+            (Role::Resigned, false) if !self.is_end_told() => {}
+            (Role::Observer { .. }, true)
+            | (
+                Role::Unattached { .. }
+                | Role::Prospective { .. }
+                | Role::Candidate { .. }
+                | Role::Resigned,
+                false,
+            ) => {
+                self.enter(cx, self.waiting_role());
+            }
+            (Role::Observer { .. }, false) | (_, true) => {}
+        }
+    }
+
+    /// Rejects a fetched voter set at `offset` which shows that this replica was a voter before its log was emptied.
+    pub(super) fn check_voters(&self, voters: &VoterSet, offset: Offset) -> Result<(), Refusal> {
+        let local = self.local.key;
+        if offset < self.membership.history_end && voters.contains(local) {
+            return Err(Refusal::Emptied {
+                node: local.id,
+                directory: local.directory,
+            });
+        }
+        Ok(())
+    }
+}
