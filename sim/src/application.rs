@@ -37,8 +37,13 @@ pub(crate) enum Observation {
     Idempotent { producer: u64 },
     /// InitProducerId returned an id.
     ProducerId { id: i64 },
-    /// A batch was rejected as out of order although its predecessor had been acknowledged at offset `previous`.
-    OutOfOrder { place: Place, previous: Option<i64> },
+    /// A batch was rejected as out of order although its predecessor had been acknowledged at offset `previous`, and
+    /// created at `since`.
+    OutOfOrder {
+        place: Place,
+        previous: Option<i64>,
+        since: Instant,
+    },
     /// An observation by a member of the group with this index.
     Group(usize, GroupObservation),
     /// An observation by a transactional client.

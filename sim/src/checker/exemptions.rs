@@ -7,12 +7,13 @@ use seedlog_core::{
     ids::TopicPartition,
 };
 
-use super::{Checker, NodeChange, Seen, Verdict};
+use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     audit::{Basis, Mismatch},
     ghost::{Ghost, METADATA_FOLDER},
     group::OFFSETS_TOPIC,
     places,
+    time::SimTime,
 };
 
 #[derive(Debug)]
@@ -44,7 +45,7 @@ impl Checker for Exemptions {
                         file,
                         ..
                     },
-            } => match offline_cause(ghost, node, partition, *reason) {
+            } => match offline_cause(ghost, node, partition, *reason, verdict.at()) {
                 Some(cause) => verdict.allow(cause),
                 None => verdict.fail(
                     "a replica goes offline only after an injected disk fault",
@@ -98,6 +99,7 @@ fn offline_cause(
     node: usize,
     partition: &TopicPartition,
     reason: OfflineReason,
+    now: SimTime,
 ) -> Option<&'static str> {
     let directory = places::folder(partition);
     let concerns = |path: &String| path.split_once('/').is_none_or(|(own, _)| own == directory);
@@ -106,7 +108,7 @@ fn offline_cause(
     }
     // A failed fsync may take bytes out of the page cache, which then look corrupt.
     let fits = matches!(reason, OfflineReason::Fault(_)) || ghost.has_lost_dirty_pages(node);
-    (fits && ghost.health.of(node).has_io_error)
+    (fits && ghost.health.of(node).has_io_error(Some(&directory), now))
         .then_some("replica offline after an injected I/O error")
 }
 
@@ -115,23 +117,54 @@ fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'sta
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
     // A corrupt segment of a topic only takes its replica offline.
     let is_fatal = |path: &String| !path.ends_with(".log") || path.starts_with(METADATA_FOLDER);
-    if health.has_io_error {
+    if health.has_io_error(None, verdict.at()) {
         Some("exit after an injected I/O error")
     } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {
         Some("exit after injected corruption")
     } else if ghost.is_wiped_voter(node) || (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
         Some("exit of a wiped voter or over a duplicate node id")
     } else {
-        // Its clock may run fast. Rejoin fails if this goes on in a healed cluster.
+        // Its clock may run 10 % fast.
         let is_overdue = health
             .starting_since
-            .is_some_and(|since| since.plus_millis(timeout / 2) < verdict.at());
-        is_overdue.then_some("exit after the registration timeout")
+            .is_some_and(|since| since.plus_millis(timeout * 9 / 10) < verdict.at());
+        let was_hindered =
+            verdict.at() < can_register_since(ghost, node).plus_millis(REGISTRATION_MS);
+        (is_overdue && was_hindered).then_some("exit after the registration timeout")
     }
 }
 
+/// Covers an election, the expiry of the previous incarnation's session and the replay of the metadata log.
+const REGISTRATION_MS: u64 = 30_000;
+
+/// Returns since when a majority of the voters runs, and no fault has hit a voter or the node.
+fn can_register_since(ghost: &Ghost, node: usize) -> SimTime {
+    let health = |node| ghost.health.of(node);
+    let voters = || (0..ghost.nodes()).filter(|voter| ghost.is_voter(*voter));
+    let running = voters().filter(|voter| {
+        (*voter == node || health(*voter).down_since.is_none()) && !ghost.is_beyond(*voter)
+    });
+    if running.count() < ghost.majority() {
+        return SimTime::NEVER;
+    }
+    voters()
+        .filter(|voter| *voter != node)
+        .map(health)
+        .map(|voter| {
+            voter
+                .undisturbed_since()
+                .max(voter.down_since.unwrap_or_default())
+        })
+        .fold(health(node).undisturbed_since(), SimTime::max)
+}
+
 /// Fails the run with an audit's wrong result, unless an injected fault hit the data behind it.
-pub(super) fn judge_mismatch(ghost: &Ghost, mismatch: &Mismatch, verdict: &mut Verdict<'_>) {
+pub(super) fn judge_mismatch(
+    ghost: &Ghost,
+    mismatch: &Mismatch,
+    cause: Option<&Cause<'_>>,
+    verdict: &mut Verdict<'_>,
+) {
     let places = ghost.places();
     let was_hit = |place| {
         ghost.is_damaged(place)
@@ -139,9 +172,12 @@ pub(super) fn judge_mismatch(ghost: &Ghost, mismatch: &Mismatch, verdict: &mut V
             || ghost.lost_since(place, mismatch.since).is_some()
     };
     let has_corrupt_index = |place| {
-        let directory = format!("{}/", places.folder(place));
-        let mut paths = (0..ghost.nodes()).flat_map(|node| &ghost.health.of(node).corrupted);
-        paths.any(|path| path.starts_with(&directory) && path.ends_with(".timeindex"))
+        cause.is_some_and(|cause| {
+            ghost
+                .health
+                .of(cause.node)
+                .has_corrupt_time_index(&places.folder(place), cause.disk)
+        })
     };
     let has_corrupt_compacted_log = |node| {
         ghost.has_lied(node)
@@ -184,8 +220,13 @@ mod tests {
 
     use super::*;
     use crate::{
-        checker::bench::{Bench, partition},
+        checker::{
+            Findings, Moment,
+            bench::{Bench, partition},
+        },
         disk::DamageDone,
+        history::Places,
+        plan::{Fault, OpKind},
     };
 
     #[test]
@@ -207,6 +248,45 @@ mod tests {
                 reason: OfflineReason::Damaged,
             });
             assert_eq!(bench.is_ok(), is_ok, "{path}");
+        }
+    }
+
+    #[test]
+    fn a_write_error_excuses_only_its_partition_and_not_for_long() {
+        let mut ghost = Ghost::new(Places::default(), &[]);
+        let health = ghost.health.of_mut(0);
+        health.see_io_error(SimTime::START, OpKind::Write, "t-0/0.log");
+        for (directory, millis, expected) in [
+            (Some("t-0"), 1, true),
+            (Some("t-0"), 6_000, false),
+            (Some("t-1"), 1, false),
+            (None, 1, false),
+        ] {
+            assert_eq!(
+                health.has_io_error(directory, SimTime::START.plus_millis(millis)),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_registration_timeout_needs_a_recent_fault() {
+        for (for_ms, is_excused) in [(1_000, false), (50_000, true)] {
+            let mut ghost = Ghost::new(Places::default(), &[]);
+            ghost.health.of_mut(0).starting_since = Some(SimTime::START);
+            ghost
+                .health
+                .see_fault(SimTime::START, &Fault::Pause { node: 0, for_ms });
+            let moment = Moment {
+                at: SimTime::START.plus_millis(60_000),
+                step: 0,
+            };
+            let cause = exit_cause(
+                &ghost,
+                0,
+                &Verdict::new("", moment, &mut Findings::default()),
+            );
+            assert_eq!(cause.is_some(), is_excused);
         }
     }
 

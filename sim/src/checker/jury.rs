@@ -54,7 +54,7 @@ impl Jury {
         };
         if let Observation::Mismatch(mismatch) = observation {
             let verdict = &mut Verdict::new(mismatch.audit.name(), moment, findings);
-            return exemptions::judge_mismatch(&self.ghost, mismatch, verdict);
+            return exemptions::judge_mismatch(&self.ghost, mismatch, cause, verdict);
         }
         let mut context = Context {
             ghost: &self.ghost,

@@ -8,7 +8,7 @@ use seedlog_core::{
     event::{Event, StartReason},
     ids::{Epoch, NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, messages::DeleteRecordsRequestData},
-    storage::{FaultKind, FileId, FileOp},
+    storage::{FileId, FileOp},
 };
 
 use super::{Cluster, host::Status};
@@ -18,8 +18,7 @@ use crate::{ghost::METADATA_FOLDER, history::Place};
 pub(super) struct Taps {
     /// The partition of each open segment.
     segments: BTreeMap<(usize, FileId), Place>,
-    /// How many I/O errors each disk had injected when its process started.
-    errors_at_start: BTreeMap<usize, u64>,
+
     /// The input being handled is a timeout.
     is_timer: bool,
 }
@@ -33,16 +32,8 @@ impl Cluster {
         self.hosts[node].clock.read(self.now()).wall.as_millis()
     }
 
-    fn injected_errors(&self, node: usize) -> u64 {
-        let tally = self.hosts[node].device.tally();
-        tally.failed_syncs + tally.failed_writes + tally.failed_reads
-    }
-
     pub(super) fn tap_start(&mut self, node: usize) {
         self.taps.segments.retain(|(owner, _), _| *owner != node);
-        self.taps
-            .errors_at_start
-            .insert(node, self.injected_errors(node));
     }
 
     pub(super) fn tap_input(&mut self, node: usize, input: &Input) {
@@ -53,11 +44,13 @@ impl Cluster {
                 self.jury.ghost_mut().see_clock(node, wall_ms);
             }
             Input::Storage(completion) => {
-                if let Err(fault) = &completion.result
-                    && (fault.kind == FaultKind::NoSpace
-                        || self.injected_errors(node) > self.taps.errors_at_start[&node])
-                {
-                    self.jury.ghost_mut().health.of_mut(node).has_io_error = true;
+                if let Some((kind, path)) = self.hosts[node].device.take_injected(completion.id) {
+                    let now = self.now();
+                    self.jury
+                        .ghost_mut()
+                        .health
+                        .of_mut(node)
+                        .see_io_error(now, kind, &path);
                 }
             }
             _ => {}

@@ -148,6 +148,8 @@ pub struct Device {
     armed: VecDeque<Armed>,
     /// A write found the disk full since its room was limited.
     found_full: bool,
+    /// The operations that an injected fault failed, until their process sees the error.
+    injected: Vec<(OpId, (OpKind, String))>,
     tally: DiskTally,
 }
 
@@ -175,6 +177,7 @@ impl Device {
             names: BTreeMap::new(),
             armed: VecDeque::new(),
             found_full: false,
+            injected: Vec::new(),
             tally: DiskTally::default(),
         }
     }
@@ -280,6 +283,7 @@ impl Device {
         }
         self.lanes.clear();
         self.names.clear();
+        self.injected.clear();
         self.disk.crash();
     }
 
@@ -362,6 +366,12 @@ impl Device {
         }
     }
 
+    /// Returns the kind and path of an operation if an injected fault failed it.
+    pub(crate) fn take_injected(&mut self, id: OpId) -> Option<(OpKind, String)> {
+        let at = self.injected.iter().position(|(failed, _)| *failed == id)?;
+        Some(self.injected.swap_remove(at).1)
+    }
+
     /// Returns a digest of all draws of this device.
     #[must_use]
     pub fn draws(&self) -> u64 {
@@ -416,6 +426,11 @@ impl Device {
         {
             self.found_full = true;
             self.tally.full += 1;
+        }
+        if let Err(error) = &result
+            && (!fault_free || error.kind == FaultKind::NoSpace)
+        {
+            self.injected.push((flight.id, self.describe(&flight.op)));
         }
         flight.effect = Some(self.disk.step());
         flight.inode = flight.op.file().and_then(|file| self.disk.inode_of(file));

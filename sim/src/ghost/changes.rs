@@ -16,7 +16,7 @@ impl Ghost {
         change: &NodeChange<'_>,
         disk: &Disk,
     ) {
-        self.health.see_change(at, node, change);
+        self.health.see_change(at, node, change, disk);
         if change.ends_process() {
             for place in self.places.all() {
                 let is_own = self.places.is_own(place, disk);

@@ -40,6 +40,14 @@ struct Vouched {
 }
 
 impl Ghost {
+    /// Whether an allowed loss may have taken something that was written at or after `written`.
+    pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
+        self.known[place.0]
+            .losses_of(written, None)
+            .next()
+            .is_some()
+    }
+
     /// Returns why the record at an offset may be missing though it was acknowledged at `acked`.
     #[must_use]
     pub fn excuse(&self, place: Place, offset: i64, acked: SimTime) -> Option<Excuse> {

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::METADATA_FOLDER;
 use crate::{
     checker::NodeChange,
+    disk::Disk,
     network::Ends,
-    plan::{ClockFault, Fault, LinkFault, PlannedDiskFault},
+    plan::{ClockFault, Fault, LinkFault, OpKind, PlannedDiskFault},
     time::SimTime,
 };
 
@@ -14,8 +16,11 @@ pub(crate) struct NodeHealth {
     pub(crate) properties: BTreeMap<String, String>,
     /// How far any of its processes has read the metadata log.
     pub(crate) metadata_end: i64,
-    /// The current process was handed an injected I/O error.
-    pub(crate) has_io_error: bool,
+    /// When the current process last got an injected I/O error, by partition directory. `None` is the whole log directory.
+    io_errors: BTreeMap<Option<String>, SimTime>,
+    /// The position and bytes of each corrupted time index entry, with its path.
+    corrupt_entries: Vec<(String, usize, Vec<u8>)>,
+    started_at: SimTime,
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
     pub(super) was_wiped: bool,
@@ -49,6 +54,41 @@ impl NodeHealth {
         self.running_since().max(self.cut_until)
     }
 
+    /// Like [`Self::healthy_since`], for a process that need not serve yet.
+    pub(crate) fn undisturbed_since(&self) -> SimTime {
+        self.started_at.max(self.slowed_until).max(self.cut_until)
+    }
+
+    /// A failed fsync, or an error outside the partition directories, concerns the whole log directory.
+    pub(crate) fn see_io_error(&mut self, at: SimTime, kind: OpKind, path: &str) {
+        let directory = path
+            .split_once('/')
+            .map(|(directory, _)| directory.to_owned());
+        self.io_errors.insert(
+            directory.filter(|directory| kind != OpKind::Sync && directory != METADATA_FOLDER),
+            at,
+        );
+    }
+
+    /// Whether the process may still be reacting to an I/O error in a partition's directory, or in the whole log directory.
+    pub(crate) fn has_io_error(&self, directory: Option<&str>, now: SimTime) -> bool {
+        self.io_errors.iter().any(|(scope, at)| {
+            (scope.is_none() || scope.as_deref() == directory)
+                && now <= self.slowed_until.max(*at).plus_millis(REACTION_MS)
+        })
+    }
+
+    /// Whether a time index in the directory still holds corrupted bytes.
+    pub(crate) fn has_corrupt_time_index(&self, directory: &str, disk: &Disk) -> bool {
+        self.corrupt_entries.iter().any(|(path, at, bytes)| {
+            path.split('/').next() == Some(directory)
+                && disk
+                    .read_file(path)
+                    .and_then(|file| file.get(*at..))
+                    .is_some_and(|rest| rest.starts_with(bytes))
+        })
+    }
+
     fn cut(&mut self, until: SimTime) {
         let timeout = self
             .millis("replica.socket.timeout.ms", 30_000)
@@ -59,6 +99,9 @@ impl NodeHealth {
 
 /// Kafka's default `socket.connection.setup.timeout.ms`.
 const CONNECT_TIMEOUT_MS: u64 = 10_000;
+/// Covers the file operations that are in flight when one fails.
+const REACTION_MS: u64 = 5_000;
+const TIME_ENTRY_BYTES: usize = 12;
 
 #[derive(Debug)]
 pub(crate) struct Health {
@@ -86,18 +129,38 @@ impl Health {
         &mut self.nodes[node]
     }
 
-    pub(super) fn see_change(&mut self, at: SimTime, node: usize, change: &NodeChange<'_>) {
+    pub(super) fn see_change(
+        &mut self,
+        at: SimTime,
+        node: usize,
+        change: &NodeChange<'_>,
+        disk: &Disk,
+    ) {
         let health = self.of_mut(node);
         match change {
             NodeChange::Started => {
-                health.has_io_error = false;
+                health.io_errors.clear();
+                health.started_at = at;
                 (health.down_since, health.starting_since) = (None, Some(at));
             }
             NodeChange::Ready => (health.starting_since, health.ready_since) = (None, Some(at)),
             NodeChange::StopAsked => health.ready_since = None,
-            NodeChange::LostDirty { .. } => health.has_io_error = true,
+            NodeChange::LostDirty { .. } => health.see_io_error(at, OpKind::Sync, ""),
             NodeChange::Damaged(done) => {
                 health.corrupted.insert(done.path.clone());
+                if done.path.ends_with(".timeindex")
+                    && let Some(file) = disk.read_file(&done.path)
+                {
+                    let entry = file
+                        .iter()
+                        .skip(done.at)
+                        .take(TIME_ENTRY_BYTES - done.at % TIME_ENTRY_BYTES);
+                    health.corrupt_entries.push((
+                        done.path.clone(),
+                        done.at,
+                        entry.copied().collect(),
+                    ));
+                }
             }
             NodeChange::Wiped => (health.was_wiped, health.corrupted) = (true, BTreeSet::new()),
             _ if change.ends_process() => {

@@ -44,8 +44,8 @@ struct Queue {
     next: Option<Sequence>,
     /// From the oldest unacknowledged batch on, in order.
     batches: VecDeque<Batch>,
-    /// The offset of the last batch of this epoch that has left the queue.
-    previous: Option<i64>,
+    /// The offset and creation time of the last batch of this epoch that has left the queue.
+    previous: Option<(i64, Instant)>,
 }
 
 #[derive(Debug)]
@@ -54,6 +54,7 @@ struct Batch {
     records: Bytes,
     state: State,
     was_sent: bool,
+    created: Instant,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -165,10 +166,13 @@ impl IdempotentProducer {
                     "idempotent-write"
                 };
                 self.observations.push(Observation::Activity(activity));
-                while let Some(State::Acknowledged(offset)) =
-                    queue.batches.front().map(|batch| batch.state)
+                while let Some(&Batch {
+                    state: State::Acknowledged(offset),
+                    created,
+                    ..
+                }) = queue.batches.front()
                 {
-                    queue.previous = Some(offset);
+                    queue.previous = Some((offset, created));
                     queue.batches.pop_front();
                 }
                 return;
@@ -187,9 +191,12 @@ impl IdempotentProducer {
                 .push(Observation::Activity("sequence-gap"));
         } else if outcome != LOST && !wire::is_retriable(code) {
             if is_out_of_order {
-                let (place, previous) = (self.router.target(target).place, queue.previous);
-                self.observations
-                    .push(Observation::OutOfOrder { place, previous });
+                let (previous, since) = queue.previous.unzip();
+                self.observations.push(Observation::OutOfOrder {
+                    place: self.router.target(target).place,
+                    previous,
+                    since: since.unwrap_or(now.instant),
+                });
             }
             self.bump_epoch(target);
         }
@@ -272,6 +279,7 @@ impl IdempotentProducer {
             records: batch::encode_sequenced(&values, padding, timestamp, *sequence),
             state: State::Due(now.instant.plus_millis(if is_dropped { 200 } else { 0 })),
             was_sent: false,
+            created: now.instant,
         });
         sequence.base += i32::from(count);
     }

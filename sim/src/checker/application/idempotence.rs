@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Context, is_from_leader, may_have_lost_data};
+use super::{Context, is_from_leader, may_have_lost_data, sim_time};
 use crate::{application::Observation, batch::ValueId, checker::Cause, history::Place};
 
 #[derive(Debug, Default)]
@@ -32,11 +32,15 @@ impl Idempotence {
                     );
                 }
             }
-            Observation::OutOfOrder { place, previous } => {
+            Observation::OutOfOrder {
+                place,
+                previous,
+                since,
+            } => {
                 let is_deleted = previous.is_some_and(|offset| offset < ghost.start(place));
                 let mut verdict = context.verdict("ProducerState");
                 if is_deleted
-                    || may_have_lost_data(ghost, place)
+                    || may_have_lost_data(ghost, place, sim_time(since))
                     || !is_from_leader(ghost, place, cause)
                 {
                     verdict.allow("sequence rejected by a leader that may lack the previous batch");
@@ -88,7 +92,13 @@ impl Idempotence {
                     .filter(|before| *before > value)
             {
                 let mut verdict = context.verdict("nonmonotonic-send");
-                if !may_have_lost_data(ghost, place) {
+                // The producer's state was intact when its preceding record was written.
+                let preceding = offsets
+                    .range(ValueId(value.0 >> 32 << 32)..value)
+                    .next_back();
+                let since =
+                    preceding.and_then(|(value, _)| Some(ghost.writer_of(*value)?.1.invoked));
+                if !may_have_lost_data(ghost, place, since.unwrap_or_default()) {
                     return verdict.fail(
                         "an idempotent producer's records are stored in the order sent",
                         format!("{partition} has {value} at offset {offset}, after {later}"),

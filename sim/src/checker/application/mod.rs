@@ -63,6 +63,9 @@ struct Violation {
     seen: String,
 }
 
+/// A violation comes with the time of the oldest write that it contradicts. Only a later loss can explain it.
+type StateCheck = Result<(), (Violation, SimTime)>;
+
 impl ApplicationCheckers {
     /// Takes each group's id and partition of the offsets topic, and whether offsets can reach their retention in the run.
     pub(crate) fn new(groups: Vec<(String, Place)>, offsets_expire: bool) -> Self {
@@ -148,14 +151,14 @@ impl GroupCheckers {
         }
         let ownership = self.ownership.observe(now, client, observation);
         let offsets = self.offsets.observe(now, client, observation);
-        match ownership.and(offsets) {
-            Ok(()) => {}
-            Err(violation) if may_have_lost_data(ghost, self.log) => {
+        for (violation, since) in [ownership.err(), offsets.err()].into_iter().flatten() {
+            if may_have_lost_data(ghost, self.log, since) {
                 context
                     .verdict(violation.checker)
                     .allow("group state rolled back by an allowed loss in the offsets topic");
+            } else {
+                self.report(context, &violation);
             }
-            Err(violation) => self.report(context, &violation),
         }
     }
 
@@ -194,11 +197,9 @@ fn is_from_leader(ghost: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> boo
         })
 }
 
-/// Whether faults went beyond what the partition's configuration guarantees to survive.
-fn may_have_lost_data(ghost: &Ghost, place: Place) -> bool {
-    ghost.lost_since(place, SimTime::START).is_some()
-        || ghost.is_damaged(place)
-        || ghost.is_beyond_any()
+/// Whether faults went beyond what the partition's configuration guarantees to survive, for writes from `since` on.
+fn may_have_lost_data(ghost: &Ghost, place: Place, since: SimTime) -> bool {
+    ghost.may_have_lost(place, since) || ghost.is_damaged(place) || ghost.is_beyond_any()
 }
 
 /// Whether the healed cluster must serve a partition, and no node that stays cut off holds clients by claiming to lead it.

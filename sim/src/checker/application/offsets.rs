@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Violation, sim_time};
+use super::{StateCheck, Violation, sim_time};
 use crate::{
     application::{GroupObservation, NO_OFFSET},
     history::Place,
@@ -52,7 +52,7 @@ impl CommittedOffsets {
         now: SimTime,
         client: usize,
         observation: &GroupObservation,
-    ) -> Result<(), Violation> {
+    ) -> StateCheck {
         match observation {
             GroupObservation::Committing { offsets, once } => {
                 for (place, offset) in offsets {
@@ -108,7 +108,7 @@ impl CommittedOffsets {
         sent: SimTime,
         place: Place,
         offset: i64,
-    ) -> Result<(), Violation> {
+    ) -> StateCheck {
         let acknowledged = self.acknowledged.get(&place).into_iter().flatten();
         let newest = acknowledged
             .filter(|commit| commit.at <= sent)
@@ -131,35 +131,38 @@ impl CommittedOffsets {
         if is_valid {
             return Ok(());
         }
+        let since = newest.map_or(now, |commit| commit.sent);
         let newest = newest.map_or_else(
             || "no commit was acknowledged".to_owned(),
             |commit| format!("{} was acknowledged at {}", commit.offset, commit.at),
         );
-        Err(Violation {
+        let violation = Violation {
             checker: "OffsetDurable",
             guarantee: "OffsetFetch returns the last acknowledged commit or a concurrent one",
             seen: format!(
                 "a request of {sent} returned {offset} for place {}; {newest}",
                 place.0
             ),
-        })
+        };
+        Err((violation, since))
     }
 
     /// Fails if a commit vanished between `since` and `until`, during which the client was a member.
-    fn check_expiry(&self, client: usize, since: SimTime, until: SimTime) -> Result<(), Violation> {
+    fn check_expiry(&self, client: usize, since: SimTime, until: SimTime) -> StateCheck {
         let mut expired = self.expired.iter();
         let Some((place, (commit, missed))) =
             expired.find(|(_, (commit, missed))| since <= commit.sent && *missed <= until)
         else {
             return Ok(());
         };
-        Err(Violation {
+        let violation = Violation {
             checker: "OffsetDurable",
             guarantee: "offsets do not expire while the group has a member",
             seen: format!(
                 "offset {} of place {}, acknowledged at {}, was gone at {missed}; client {client} has been a member since {since}",
                 commit.offset, place.0, commit.at
             ),
-        })
+        };
+        Err((violation, since))
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use seedlog_core::protocol::ErrorCode;
 
-use super::{Violation, sim_time};
+use super::{StateCheck, Violation, sim_time};
 use crate::{application::GroupObservation, ghost::Ghost, history::Place, time::SimTime};
 
 #[derive(Debug, Default)]
@@ -27,6 +27,8 @@ struct Tenure {
     /// Each partition, and since when.
     owns: BTreeMap<Place, SimTime>,
     confirmed_at: SimTime,
+    /// When it first got an assignment, or sent the request that did.
+    began: Option<SimTime>,
     superseded: Option<Takeover>,
 }
 
@@ -34,6 +36,8 @@ struct Tenure {
 struct Takeover {
     at: SimTime,
     by: usize,
+    /// When the older of the two tenures began.
+    since: SimTime,
     place: Place,
 }
 
@@ -43,13 +47,14 @@ impl Ownership {
         now: SimTime,
         client: usize,
         observation: &GroupObservation,
-    ) -> Result<(), Violation> {
+    ) -> StateCheck {
         match observation {
             GroupObservation::Subscribed { heartbeats } => {
                 self.clients.insert(client, *heartbeats);
             }
             GroupObservation::Owns { tenure, places } => {
-                let owns = &mut self.tenures.entry((client, *tenure)).or_default().owns;
+                let Tenure { owns, began, .. } = self.tenures.entry((client, *tenure)).or_default();
+                began.get_or_insert(now);
                 *owns = places
                     .iter()
                     .map(|place| (*place, owns.get(place).copied().unwrap_or(now)))
@@ -96,6 +101,8 @@ impl Ownership {
         let Some(mut confirmed) = self.tenures.remove(&key) else {
             return;
         };
+        let began = confirmed.began.map_or(sent, |began| began.min(sent));
+        confirmed.began = Some(began);
         for other in self.tenures.values_mut() {
             let shared = other
                 .owns
@@ -105,6 +112,7 @@ impl Ownership {
                 other.superseded.get_or_insert(Takeover {
                     at: now,
                     by: key.0,
+                    since: began.min(other.began.unwrap_or(began)),
                     place: *place,
                 });
             }
@@ -119,9 +127,14 @@ impl Ownership {
         sent: SimTime,
         checker: &'static str,
         guarantee: &'static str,
-    ) -> Result<(), Violation> {
+    ) -> StateCheck {
         let takeover = self.tenures.get(&key).and_then(|tenure| tenure.superseded);
-        let Some(Takeover { at, by, place }) = takeover.filter(|takeover| takeover.at < sent)
+        let Some(Takeover {
+            at,
+            by,
+            place,
+            since,
+        }) = takeover.filter(|takeover| takeover.at < sent)
         else {
             return Ok(());
         };
@@ -129,11 +142,12 @@ impl Ownership {
             "client {by} was confirmed as owner of place {} at {at} while client {} held it, whose request of {sent} succeeded",
             place.0, key.0
         );
-        Err(Violation {
+        let violation = Violation {
             checker,
             guarantee,
             seen,
-        })
+        };
+        Err((violation, since))
     }
 
     pub(super) fn check_stable(&self, ghost: &Ghost, now: SimTime) -> Result<(), Violation> {

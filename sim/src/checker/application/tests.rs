@@ -192,6 +192,7 @@ fn reissued_id_and_forgotten_sequence_are_rejected() {
         Observation::OutOfOrder {
             place: P,
             previous: Some(3),
+            since: Instant::ORIGIN,
         },
     );
     assert_eq!(history.failed(), Some("ProducerState"));
@@ -227,6 +228,29 @@ fn fetched_offset_is_the_last_acknowledged_or_an_unresolved_one() {
             "{offset}"
         );
     }
+}
+
+#[test]
+fn a_loss_excuses_only_earlier_commits() {
+    let mut history = History::new(1, false);
+    history.commit(2);
+    let (change, disk) = (
+        crate::checker::NodeChange::Wiped,
+        &crate::disk::Disk::new(1),
+    );
+    history.ghost.see(
+        history.now,
+        &Seen::Node {
+            node: 0,
+            change,
+            disk,
+        },
+    );
+    history.fetch(-1);
+    assert_eq!(history.failed(), None);
+    history.commit(3);
+    history.fetch(-1);
+    assert_eq!(history.failed(), Some("OffsetDurable"));
 }
 
 #[test]

@@ -88,8 +88,8 @@ impl History {
                 }
                 let committed = self.check_atomic(&state)?;
                 self.check_reads(&state)?;
-                self.check_exactly_once(&state, &committed)?;
                 self.check_bounds(&state)?;
+                self.check_exactly_once(&state, &committed)?;
             }
         }
         Ok(())

@@ -10,6 +10,7 @@ use crate::{
     checker::Cause,
     ghost::Ghost,
     history::Place,
+    time::SimTime,
     transaction::{LoopPlan, TransactionObservation},
 };
 
@@ -77,9 +78,18 @@ impl Transactions {
     }
 
     fn report(&self, context: &mut Context<'_>, violation: Violation) {
-        let is_exempt = self
-            .places()
-            .any(|place| may_have_lost_data(context.ghost, place));
+        let has_lost = |place| may_have_lost_data(context.ghost, place, SimTime::START);
+        let is_exempt = self.plans.iter().any(|plan| {
+            plan.data.iter().any(|target| has_lost(target.place))
+                || match violation.checker {
+                    // A lost marker leaves a group's offsets pending, or hands them to the next transaction.
+                    "TxnCompletes" | "ExactlyOnce" => {
+                        has_lost(plan.state.place) || has_lost(plan.offsets.place)
+                    }
+                    "LsoSound" => false,
+                    _ => has_lost(plan.state.place),
+                }
+        });
         let mut verdict = context.verdict(violation.checker);
         if is_exempt {
             verdict.allow("transactions broken by an allowed loss");
