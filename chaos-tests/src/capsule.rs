@@ -50,6 +50,16 @@ impl Capsule {
     #[must_use]
     pub fn scenario(&self) -> Scenario {
         let planted = self.bug.map_or(PlantedSet::NONE, PlantedSet::only);
+        let scenario =
+            crate::focused::scenario(self.seed).unwrap_or_else(|| self.swarm_scenario(planted));
+        let scenario = scenario.planted(planted).plan(self.plan.clone());
+        match self.lasting_ms {
+            Some(millis) => scenario.lasting_ms(millis),
+            None => scenario,
+        }
+    }
+
+    fn swarm_scenario(&self, planted: PlantedSet) -> Scenario {
         let mut faults = self.plan.faults.iter();
         let scenario = if faults.any(|fault| matches!(fault.what, Fault::Member { .. })) {
             seedlog_sim::nemesis::with_applications(
@@ -65,13 +75,8 @@ impl Capsule {
         } else {
             scenario
         };
-        let scenario = match self.plan.audits().next() {
+        match self.plan.audits().next() {
             Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
-            None => scenario,
-        };
-        let scenario = scenario.plan(self.plan.clone());
-        match self.lasting_ms {
-            Some(millis) => scenario.lasting_ms(millis),
             None => scenario,
         }
     }

@@ -8,7 +8,7 @@ use std::{
 use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{broker::today, report::Report};
 
-use crate::{seeds, shell, swarm::Family, sweep};
+use crate::{focused::Profile, seeds, shell, swarm::Family, sweep};
 
 /// A planted bug and what is known of it.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +20,9 @@ pub struct Drill {
     /// The checkers that may be the first to find it, by the bug catalogue.
     pub checkers: &'static [&'static str],
 }
+
+/// The content of `drill-seeds.txt` at build time.
+pub const RECORDED_SEEDS: &str = include_str!("../drill-seeds.txt");
 
 /// All drills. A bug that one broker alone can show is looked for there; the others need several.
 pub const DRILLS: &[Drill] = &[
@@ -104,7 +107,7 @@ pub const DRILLS: &[Drill] = &[
         Planted::B15,
         &["LogMatching", "CommittedAgreement", "inconsistent-offsets"],
     ),
-    cluster(Planted::B17, &["StrongIsr", "LogMatching"]),
+    cluster(Planted::B17, &["MatchSound", "StrongIsr", "LogMatching"]),
     cluster(
         Planted::B18,
         &[
@@ -166,6 +169,25 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B108, &["audit-lookups", "audit-records"]),
     single(Planted::B109, &["audit-fetch-session"]),
     single(Planted::B110, &["audit-retention"]),
+    single(
+        Planted::B111,
+        &[
+            "inconsistent-offsets",
+            "AckOffset",
+            "lost-write",
+            "CommitDurable",
+        ],
+    ),
+    cluster(Planted::B112, &["ProducerSnapshots"]),
+    cluster(Planted::B113, &["StrongIsr", "QuorumSuperset"]),
+    cluster(Planted::B114, &["LogMatching", "CommittedAgreement"]),
+    cluster(Planted::B115, &["BoundedProgress"]),
+    single(Planted::B116, &["audit-sequences"]),
+    cluster(Planted::B117, &["UncleanExclusion", "LeaderCompleteness"]),
+    cluster(Planted::B118, &["StrongIsr", "QuorumSuperset"]),
+    cluster(Planted::B119, &["OffsetDurable"]),
+    single(Planted::B140, &["audit-groups"]),
+    single(Planted::B141, &["GroupExclusive", "CommitFenced"]),
     single(Planted::B53, &["ProducerState", "duplicate"]),
     cluster(Planted::B53, &["ProducerState", "duplicate"]),
     single(Planted::B55, &["ProducerState", "nonmonotonic-send"]),
@@ -244,12 +266,13 @@ pub fn explain_command(what: &str, family: Family, bug: Option<Planted>) -> Stri
 }
 
 impl Drill {
-    /// Returns the seed to try first. A stale entry costs one run.
-    fn recorded_seed(&self) -> Option<u64> {
+    /// Returns its seed in a text like [`RECORDED_SEEDS`], to be tried first. A stale entry costs one run.
+    #[must_use]
+    pub fn recorded_seed(&self, recorded: &str) -> Option<u64> {
         let key = format!("{} {} ", self.family.name(), self.bug.id());
-        include_str!("../drill-seeds.txt")
+        recorded
             .lines()
-            .find_map(|line| line.strip_prefix(&key)?.parse().ok())
+            .find_map(|line| seeds::parse(line.strip_prefix(&key)?))
     }
 
     /// Returns the checker that found the bug first; of several that failed at the same event, one that is named for it.
@@ -310,7 +333,9 @@ pub fn survey(
         }
         survey.found.len() < search.enough
     };
-    let recorded = drill.recorded_seed().filter(|seed| *seed < search.seeds);
+    let recorded = drill
+        .recorded_seed(RECORDED_SEEDS)
+        .filter(|seed| *seed < search.seeds || Profile::of(*seed).is_some());
     if recorded.is_none_or(|seed| take(&make(seed))) {
         let seeds = (0..search.seeds).filter(|seed| Some(*seed) != recorded);
         sweep::run(seeds, search.jobs, make, |report, _| take(report));

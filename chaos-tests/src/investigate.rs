@@ -7,7 +7,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use seedlog_chaos_tests::{capsule::Capsule, drill, regression, seeds, shrink, swarm::Family};
+use seedlog_chaos_tests::{
+    capsule::Capsule, drill, focused::Profile, regression, seeds, shrink, swarm::Family,
+};
 use seedlog_sim::{plan::Fault, report::Report, run::Watch};
 
 use crate::{Outcome, family, planted};
@@ -61,7 +63,7 @@ impl Run {
     fn capsule(&self, seed: Option<u64>) -> Result<Capsule, Box<dyn Error>> {
         let bug = planted(self.planted.as_deref().filter(|_| !self.disables_bug()))?;
         if let Some(seed) = seed {
-            if !self.cluster {
+            if !self.cluster && Profile::of(seed).is_none() {
                 eprintln!(
                     "note: running the single-broker swarm; a seed of the cluster swarm needs --cluster"
                 );

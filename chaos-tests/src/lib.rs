@@ -6,6 +6,7 @@
 pub mod capsule;
 mod coverage;
 pub mod drill;
+pub mod focused;
 pub mod regression;
 pub mod seeds;
 mod shell;

@@ -1,5 +1,6 @@
 //! The `chaos` command: hunt for failures, replay, shrink and explain them, and drill with planted bugs.
 
+mod find;
 mod investigate;
 
 use std::{
@@ -17,6 +18,7 @@ use clap::{Parser, Subcommand};
 use seedlog_chaos_tests::{
     capsule::{Capsule, fingerprint},
     drill::{self, DRILLS, Search},
+    focused::{PROFILES, Profile},
     seeds,
     swarm::Family,
     sweep::{self, BUSY, Busy, Sweep},
@@ -41,7 +43,8 @@ enum Command {
     /// Run a fixed number of seeds and report fault and workload coverage.
     ///
     /// Exits with status 1 if a checker fails, more than 1% of the runs are idle, or a kind of fault or client activity never
-    /// occurred. A run is idle below 60 simulated seconds, 500 acknowledged writes or 10 effective faults.
+    /// occurred. A run is idle below 60 simulated seconds, 500 acknowledged writes or 10 effective faults. Each focused
+    /// profile of the swarm also runs once per 30 seeds.
     Sweep(SweepArguments),
     /// Replay a seed or a capsule (a saved seed and fault plan) and print its report.
     Repro(investigate::Run),
@@ -53,6 +56,29 @@ enum Command {
     Bugs,
     /// Enable each planted bug in turn and verify that the checkers detect it.
     Drill(DrillArguments),
+    /// Find one seed for each planted bug of both swarms, starting from the recorded ones.
+    Find(find::Arguments),
+    /// Run short scenarios that each stress one mechanism.
+    Focus(Focus),
+}
+
+#[derive(Debug, clap::Args)]
+struct Focus {
+    /// The profiles to run; all by default.
+    #[arg(value_parser = PROFILES.iter().map(|profile| profile.name).collect::<Vec<_>>())]
+    profiles: Vec<String>,
+    /// Number of runs per profile.
+    #[arg(long, default_value_t = 10)]
+    seeds: u16,
+    /// Enable a planted bug by name or id; `chaos bugs` lists them.
+    #[arg(long)]
+    planted: Option<String>,
+    /// Number of threads; defaults to the number of cores.
+    #[arg(long)]
+    jobs: Option<usize>,
+    /// Directory for the capsules of failed runs.
+    #[arg(long, default_value = "target/chaos")]
+    out: PathBuf,
 }
 
 #[derive(Debug, clap::Args)]
@@ -130,6 +156,8 @@ fn main() -> ExitCode {
         Command::Repro(run) => investigate::repro(&run),
         Command::Shrink(arguments) => investigate::shrink(&arguments),
         Command::Explain(arguments) => investigate::explain(&arguments),
+        Command::Find(arguments) => find::run(&arguments),
+        Command::Focus(focus) => run_focus(&focus),
         Command::Bugs => list_bugs(),
         Command::Drill(arguments) => run_drill(&arguments),
     };
@@ -208,6 +236,23 @@ fn run_hunt(hunt: &Hunt) -> Outcome {
     Ok(sweep.failed.is_empty())
 }
 
+fn run_focus(focus: &Focus) -> Outcome {
+    let mut passes = true;
+    for profile in PROFILES {
+        if focus.profiles.is_empty() || focus.profiles.iter().any(|name| name == profile.name) {
+            let job = Job {
+                family: profile.family,
+                seeds: 0..focus.seeds.into(),
+                jobs: cores(focus.jobs),
+                bug: planted(focus.planted.as_deref())?,
+                out: &focus.out,
+            };
+            passes &= job.run_profile(profile)?;
+        }
+    }
+    Ok(passes)
+}
+
 fn run_sweep(arguments: &SweepArguments) -> Outcome {
     let first =
         seeds::parse(&arguments.from).ok_or("--from must be a decimal or 0x hexadecimal number")?;
@@ -238,7 +283,18 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     if !enough {
         println!("too few runs count: {}", sweep.counted.len());
     }
-    Ok(sweep.failed.is_empty() && enough && missing.is_empty())
+    let job = Job {
+        seeds: first..first.saturating_add(arguments.seeds / 30),
+        ..job
+    };
+    let mut passes = sweep.failed.is_empty();
+    for profile in PROFILES
+        .iter()
+        .filter(|profile| profile.family == family && !job.seeds.is_empty())
+    {
+        passes &= job.run_profile(profile)?;
+    }
+    Ok(passes && enough && missing.is_empty())
 }
 
 /// Returns how many runs it may take at most until so many count: one in a hundred may be idle.
@@ -283,6 +339,35 @@ impl Job<'_> {
             Some(error) => Err(error.into()),
             None => Ok(sweep),
         }
+    }
+
+    /// Runs a profile once for each seed. Returns whether all runs passed.
+    fn run_profile(&self, profile: &Profile) -> Outcome {
+        let (mut runs, mut failures) = (0, Vec::new());
+        let seeds = self.seeds.clone().map(|run| profile.seed(run));
+        sweep::run(
+            seeds,
+            self.jobs,
+            |seed| drill::run(self.family, seed, self.bug),
+            |report, _| {
+                runs += 1;
+                if !report.is_ok() {
+                    println!("{report}");
+                    failures.push(self.write_capsule(report));
+                }
+                true
+            },
+        );
+        let failures: Vec<_> = failures.into_iter().collect::<Result<_, _>>()?;
+        for path in &failures {
+            println!("capsule: {}", path.display());
+        }
+        println!(
+            "profile {}: {} of {runs} failed",
+            profile.name,
+            failures.len()
+        );
+        Ok(failures.is_empty())
     }
 
     fn write_capsule(&self, report: &Report) -> std::io::Result<PathBuf> {

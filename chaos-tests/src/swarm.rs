@@ -55,6 +55,10 @@ impl Family {
     /// Draws the scenario of a seed.
     #[must_use]
     pub fn scenario(self, seed: u64, planted: PlantedSet) -> Scenario {
+        if let Some(scenario) = crate::focused::scenario(seed) {
+            return scenario.planted(planted);
+        }
+
         let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_transactions(scenario, seed);
 

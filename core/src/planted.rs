@@ -116,6 +116,17 @@ planted! {
     B41 "removed-leader-counts-itself" "A leader that has removed itself from the voter set still counts its own log.",
     B125 "wiped-voter-counts" "A voter with a new disk counts towards commits under its old identity.",
     B126 "snapshot-load-drops-record" "A node skips the last record of a metadata snapshot that it loads.",
+    B111 "failed-write-remembered" "Producer state keeps a batch whose write failed, so its retry counts as a duplicate.",
+    B112 "stale-producer-snapshot" "Producer snapshots above a truncation are kept.",
+    B113 "commit-without-joiner" "The high watermark does not wait for a replica whose ISR expansion is in flight.",
+    B114 "divergence-ignores-epoch" "The divergence check compares only offsets.",
+    B115 "stuck-follower-stays" "Every append counts all followers as caught up, so a stuck one stays in the ISR.",
+    B116 "second-batch-overtakes" "A new producer's second batch is appended although its first must be retried.",
+    B117 "unclean-broker-in-elr" "A broker stays an eligible leader after an unclean restart.",
+    B118 "stale-alter-partition" "The controller accepts an ISR change from an old partition epoch.",
+    B119 "load-stops-at-watermark" "A coordinator loads its partition only up to the high watermark.",
+    B140 "loaded-member-immortal" "A loaded member of a classic group gets no session timer.",
+    B141 "silence-means-revoked" "A heartbeat that omits the owned partitions counts as owning none.",
 }
 
 /// The bugs switched on in one broker.

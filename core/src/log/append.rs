@@ -388,7 +388,7 @@ impl Log {
             self.write_epochs(cx);
         }
         let path = self.restore_segment(cx, &failed);
-        self.producers.roll_back(failed.base);
+        self.producers.roll_back(failed.base, cx.planted);
         self.poll_producers(cx);
         cx.events.push(LogEvent::AppendFailed {
             from: failed.base,

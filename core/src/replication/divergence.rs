@@ -39,7 +39,7 @@ pub(super) fn compare(
     if fetch_offset == log.end() && planted.has(Planted::B14) {
         return Agreement::Agrees;
     }
-    if epoch < claimed || end_offset < fetch_offset {
+    if epoch < claimed && !planted.has(Planted::B114) || end_offset < fetch_offset {
         return Agreement::Diverges(EpochEnd { epoch, end_offset });
     }
     Agreement::Agrees

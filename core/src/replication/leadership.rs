@@ -205,6 +205,15 @@ impl Leadership {
         grew
     }
 
+    /// Used only by [`Planted::B115`].
+    pub(super) fn reset_lag(&mut self, end: Offset, now: Instant) {
+        if end != self.end {
+            for follower in self.followers.values_mut() {
+                follower.admitted(now);
+            }
+        }
+    }
+
     /// Returns where the high watermark may stand; `None` while it must not move.
     pub(super) fn high_watermark(&self, view: &LeaderView) -> Option<Offset> {
         if !self.has_min_isr(view.min_insync_replicas) && !view.planted.has(Planted::B05) {
@@ -214,7 +223,9 @@ impl Leadership {
         for (node, follower) in &self.followers {
             let holds_back = if self.isr.is_leaving(*node) && view.planted.has(Planted::B04) {
                 false
-            } else if self.isr.maximal_contains(*node) {
+            } else if self.isr.maximal_contains(*node)
+                && !(view.planted.has(Planted::B113) && self.isr.joining() == Some(*node))
+            {
                 true
             } else {
                 follower.is_eligible() && follower.is_caught_up(self.end, view.lag_max_ms, view.now)

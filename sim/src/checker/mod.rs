@@ -54,6 +54,7 @@ mod pipeline_order;
 mod poll_order;
 mod probe_diff;
 mod produce_answered;
+mod producer_snapshots;
 mod quorum_completeness;
 mod quorum_superset;
 mod read_repeat;
@@ -336,6 +337,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<pipeline_order::PipelineOrder>::default(),
         Box::<bounded_progress::BoundedProgress>::default(),
         Box::<epoch_cache::EpochCache>::default(),
+        Box::<producer_snapshots::ProducerSnapshots>::default(),
         Box::<election_safety::ElectionSafety>::default(),
         Box::<vote_once::VoteOnce>::default(),
         Box::<quorum_completeness::QuorumCompleteness>::default(),

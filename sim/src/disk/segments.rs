@@ -16,6 +16,12 @@ impl Disk {
             .map(|(_, id)| *id)
     }
 
+    pub(crate) fn names_in(&self, directory: &str) -> impl DoubleEndedIterator<Item = &String> {
+        self.tree
+            .folders(directory)
+            .flat_map(|entries| entries.keys())
+    }
+
     /// Returns the segments from the last non-empty one up to which all batches are known to be durable.
     pub(crate) fn tail_segments(&self, directory: &str) -> Vec<InodeId> {
         let mut tail = Vec::new();

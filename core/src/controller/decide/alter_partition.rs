@@ -220,7 +220,7 @@ fn check_epochs(
     if leader != partition.leader {
         return Err(ErrorCode::InvalidRequest);
     }
-    if asked.partition_epoch < partition.partition_epoch {
+    if asked.partition_epoch < partition.partition_epoch && !context.planted.has(Planted::B118) {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
     Ok(())

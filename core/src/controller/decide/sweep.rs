@@ -15,6 +15,7 @@ use crate::{
         records::{PartitionChangeV1, Record},
     },
     ids::{NodeId, Uuid},
+    planted::Planted,
 };
 
 /// The most partitions that one slice looks at.
@@ -103,7 +104,8 @@ pub(super) fn restart_slice(
     }
     decide_each(image, context, keys, |proposal, _| {
         Some(Proposal {
-            restarted_uncleanly: (!is_clean).then_some(broker),
+            restarted_uncleanly: (!is_clean && !context.planted.has(Planted::B117))
+                .then_some(broker),
             ..proposal.without(broker)
         })
     })

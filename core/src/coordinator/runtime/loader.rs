@@ -9,6 +9,7 @@ use crate::{
     coordinator::shard::Shard,
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    planted::Planted,
     storage::Part,
     time::Instant,
 };
@@ -84,6 +85,11 @@ impl Loader {
         loop {
             match std::mem::replace(&mut self.read, Read::Idle) {
                 Read::Idle => {
+                    if replica.env.io.planted.has(Planted::B119)
+                        && self.next >= replica.partition().high_watermark()
+                    {
+                        return Ok(true);
+                    }
                     let log = replica.partition().log();
                     if self.next == log.written_end() {
                         // After a failure, appends of the dropped shard may still be in flight.

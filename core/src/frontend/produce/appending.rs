@@ -6,6 +6,7 @@ use crate::{
     controller::{Capability, decide::is_internal_topic},
     frontend::{Call, Services, TopicRef, verification::Verified},
     log::{SequenceError, Sequenced},
+    planted::Planted,
     protocol::{
         ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest,
         ProduceTopicResponse,
@@ -112,7 +113,9 @@ impl Appending {
                     ..ProducePartitionResponse::default()
                 };
                 if let Err(mut refusal) = appended {
-                    if let Some(batch) = batch {
+                    if let Some(batch) = batch
+                        && !services.planted.has(Planted::B116)
+                    {
                         produces.retries.on_rejected(batch, refusal.code, now);
                     }
                     self.has_failed = true;

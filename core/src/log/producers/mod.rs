@@ -23,7 +23,7 @@ use crate::{
     batch::{BatchHeader, Marker},
     event::Event,
     ids::Offset,
-    planted::Planted,
+    planted::{Planted, PlantedSet},
     storage::{Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
 };
 use aborted::{AbortedIndex, Digest, IndexFile};
@@ -148,12 +148,14 @@ impl Producers {
     }
 
     /// Rolls back the batches from `end` on, which could not be written.
-    pub(super) fn roll_back(&mut self, end: Offset) {
+    pub(super) fn roll_back(&mut self, end: Offset, planted: PlantedSet) {
         let kept = self
             .rollbacks
             .partition_point(|rollback| rollback.offset < end);
         for rollback in self.rollbacks.drain(kept..).rev() {
-            self.table.restore(rollback.producer_id, rollback.previous);
+            if !planted.has(Planted::B111) {
+                self.table.restore(rollback.producer_id, rollback.previous);
+            }
         }
         self.table.unstable.roll_back(end);
         self.aborted.retain(0, end);
@@ -203,7 +205,13 @@ impl Producers {
     }
 
     /// Starts to rebuild the state of a log that now ends at `end`. `is_clean` means that it follows a clean shutdown.
-    pub(super) fn reload(&mut self, segments: &[Segment], end: Offset, is_clean: bool) {
+    pub(super) fn reload(
+        &mut self,
+        segments: &[Segment],
+        end: Offset,
+        is_clean: bool,
+        planted: PlantedSet,
+    ) {
         if !self.is_used() {
             return;
         }
@@ -213,7 +221,7 @@ impl Producers {
         // A snapshot before the first segment would miss the deleted batches in between, and reject valid sequences.
         let first = segments.first().map_or(end, |segment| segment.base);
         self.store
-            .remove_if(|offset| !(first..=end).contains(&offset));
+            .remove_if(|offset| offset < first || offset > end && !planted.has(Planted::B112));
         self.reset(end);
         self.loading = Some(Box::new((Loading::Removal, end)));
     }

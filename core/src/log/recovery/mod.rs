@@ -231,7 +231,7 @@ impl Log {
     fn load_producers(&mut self, cx: &mut LogContext<'_>, recovery: Box<Recovery>) {
         let is_clean = self.hint.clean && !recovery.recovered;
         self.producers
-            .reload(&self.segments, recovery.end, is_clean);
+            .reload(&self.segments, recovery.end, is_clean, cx.planted);
         self.state = State::Opening(recovery);
         self.poll_producers(cx);
         self.finish_if_loaded(cx);

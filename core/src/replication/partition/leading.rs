@@ -185,6 +185,9 @@ impl Partition {
         let Role::Leading(leadership) = &mut self.role else {
             return;
         };
+        if log.planted.has(Planted::B115) {
+            leadership.reset_lag(end, view.now);
+        }
         if leadership.on_end(end, view.now) {
             effects.duties.push(PartitionDuty::Serve);
         }

@@ -13,6 +13,8 @@ use super::{
 };
 use crate::audit::Basis;
 
+const ABANDONED: &str = "-abandoned";
+
 struct Group {
     coordinator: Connection,
     id: KafkaString,
@@ -22,6 +24,11 @@ struct Group {
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
     auditor.basis = Basis::OffsetsTopic;
     let group = Group::find(auditor).await?;
+    if auditor.plan.must_complete {
+        group.await_expiry().await?;
+    } else {
+        abandon_member(auditor).await?;
+    }
     // A commit may rewind.
     for offset in [7, 5] {
         succeeded(group.commit("", -1, offset).await?)?;
@@ -68,9 +75,40 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     equal(offsets, vec![], "deleted offsets stay deleted")
 }
 
+/// Leaves a silent member in a group of its own. No rebalance removes it, so its session must expire, even after a failover.
+async fn abandon_member(auditor: &mut Auditor) -> Step {
+    let id = text(&format!("{}{ABANDONED}", auditor.name));
+    let group = Group::named(auditor, id).await?;
+    if auditor.stream.one_in(3) {
+        group.join_consumer().await.map(drop)
+    } else {
+        group.join_classic(6_000).await.map(drop)
+    }
+}
+
 impl Group {
+    async fn await_expiry(&self) -> Step {
+        self.coordinator
+            .until("a silent member's session did not expire", async || {
+                let listed = self
+                    .coordinator
+                    .call(5, &m::ListGroupsRequestData::default())
+                    .await?;
+                succeeded(listed.error_code)?;
+                Ok(listed.groups.iter().all(|group| {
+                    !group.group_id.as_str().ends_with(ABANDONED)
+                        || group.group_state.as_str() == "Empty"
+                }))
+            })
+            .await
+    }
+
     async fn find(auditor: &mut Auditor) -> Step<Self> {
         let id = text(&auditor.name);
+        Self::named(auditor, id).await
+    }
+
+    async fn named(auditor: &mut Auditor, id: KafkaString) -> Step<Self> {
         let request = message!(m::FindCoordinatorRequestData { key: id.clone() });
         let found = auditor.any_broker().await?.call(3, &request).await?;
         succeeded(found.error_code)?;
@@ -158,13 +196,14 @@ impl Group {
         succeeded(only(only(response.topics)?.partitions)?.error_code)
     }
 
-    async fn classic_member(&self) -> Step {
+    /// Returns the SyncGroup request that made the group stable.
+    async fn join_classic(&self, session_timeout_ms: i32) -> Step<m::SyncGroupRequestData> {
         let protocols = vec![message!(m::join_group_request::JoinGroupRequestProtocol {
             name: text("audit")
         })];
         let request = message!(m::JoinGroupRequestData {
             group_id: self.id.clone(),
-            session_timeout_ms: 30_000,
+            session_timeout_ms,
             rebalance_timeout_ms: 30_000,
             protocol_type: text("audit"),
             protocols
@@ -179,16 +218,23 @@ impl Group {
         let assignments = vec![message!(
             m::sync_group_request::SyncGroupRequestAssignment {
                 member_id: member_id.clone(),
-                assignment: assignment.clone()
+                assignment
             }
         )];
         let request = message!(m::SyncGroupRequestData {
             group_id: self.id.clone(),
             generation_id,
-            member_id: member_id.clone(),
+            member_id,
             assignments
         });
         succeeded(self.coordinator.call(3, &request).await?.error_code)?;
+        Ok(request)
+    }
+
+    async fn classic_member(&self) -> Step {
+        let request = self.join_classic(30_000).await?;
+        let (member_id, generation_id) = (request.member_id.clone(), request.generation_id);
+        let assignment = request.assignments[0].assignment.clone();
         let code = self
             .coordinator
             .call(3, &request.with_generation_id(generation_id - 1))
@@ -241,20 +287,27 @@ impl Group {
         succeeded(self.coordinator.call(2, &request).await?.error_code)
     }
 
-    async fn consumer_member(&self) -> Step {
-        let heartbeat = message!(m::ConsumerGroupHeartbeatRequestData {
+    fn heartbeat(&self) -> m::ConsumerGroupHeartbeatRequestData {
+        message!(m::ConsumerGroupHeartbeatRequestData {
             group_id: self.id.clone(),
             member_id: text("member")
-        });
-        let mut join = heartbeat
-            .clone()
+        })
+    }
+
+    async fn join_consumer(&self) -> Step<m::ConsumerGroupHeartbeatResponseData> {
+        let mut join = self
+            .heartbeat()
             .with_rebalance_timeout_ms(30_000)
             .with_topic_partitions(Some(Vec::new()));
         join.subscribed_topic_regex = Some(self.topic.clone());
         join.server_assignor = Some(text("range"));
-        let began = self.coordinator.io.now();
         let joined = self.coordinator.call(1, &join).await?;
-        succeeded(joined.error_code)?;
+        succeeded(joined.error_code).map(|()| joined)
+    }
+
+    async fn consumer_member(&self) -> Step {
+        let began = self.coordinator.io.now();
+        let joined = self.join_consumer().await?;
         let request = message!(m::ConsumerGroupDescribeRequestData {
             group_ids: vec![self.id.clone()]
         });
@@ -286,7 +339,7 @@ impl Group {
         )?;
         succeeded(
             self.coordinator
-                .call(1, &heartbeat.with_member_epoch(-1))
+                .call(1, &self.heartbeat().with_member_epoch(-1))
                 .await?
                 .error_code,
         )

@@ -43,20 +43,29 @@ impl Partition {
 
     /// Creates a topic with one replica that only this attempt writes to.
     pub(super) async fn temporary(auditor: &mut Auditor, configs: &[(&str, &str)]) -> Step<Self> {
-        let (broker, topic) = (auditor.any_broker().await?, auditor.name.clone());
-        let mut request = topics::creation(&topic, -1, -1, configs);
-        let broker_ids = vec![broker.node as i32 + 1];
-        request.topics[0].assignments =
-            vec![message!(m::CreatableReplicaAssignment { broker_ids })];
-        auditor.has_topic = true;
-        succeeded(topics::create(&broker, &request).await?)?;
-        topics::await_partitions(&broker, &topic, 1).await?;
+        let log = Self::missing(auditor).await?;
+        log.create(auditor, configs).await?;
+        Ok(log)
+    }
+
+    /// Names this attempt's topic without creating it.
+    pub(super) async fn missing(auditor: &mut Auditor) -> Step<Self> {
         Ok(Self {
-            broker,
-            topic,
+            broker: auditor.any_broker().await?,
+            topic: auditor.name.clone(),
             index: 0,
             epoch: 0,
         })
+    }
+
+    pub(super) async fn create(&self, auditor: &mut Auditor, configs: &[(&str, &str)]) -> Step {
+        let mut request = topics::creation(&self.topic, -1, -1, configs);
+        let broker_ids = vec![self.broker.node as i32 + 1];
+        request.topics[0].assignments =
+            vec![message!(m::CreatableReplicaAssignment { broker_ids })];
+        auditor.has_topic = true;
+        succeeded(topics::create(&self.broker, &request).await?)?;
+        topics::await_partitions(&self.broker, &self.topic, 1).await
     }
 
     /// Returns the offset and the timestamp that ListOffsets finds.

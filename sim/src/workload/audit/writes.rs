@@ -264,9 +264,30 @@ async fn producers(log: &Partition) -> Step<Vec<(i64, i32, i32)>> {
         .collect())
 }
 
+/// The topic appears between a new producer's first two batches.
+async fn create_between_batches(auditor: &mut Auditor, log: &Partition, id: i64) -> Step {
+    let (began, error) = (auditor.io.now(), ErrorCode::UnknownTopicOrPartition);
+    rejected(
+        log.produce(sequenced(id, 0, 0)).await?.0,
+        error,
+        "a write to a missing topic is rejected",
+    )?;
+    log.create(auditor, &[NO_RETENTION]).await?;
+    require(
+        auditor.io.now() < began.plus_millis(20_000),
+        "the broker may have stopped waiting for the retry",
+    )?;
+    rejected(
+        log.produce(sequenced(id, 0, 2)).await?.0,
+        error,
+        "a batch does not overtake one that must be retried",
+    )
+}
+
 pub(super) async fn sequences(auditor: &mut Auditor) -> Step {
-    let log = Partition::temporary(auditor, &[NO_RETENTION]).await?;
+    let log = Partition::missing(auditor).await?;
     let id = producer_id(&log).await?;
+    create_between_batches(auditor, &log, id).await?;
     for base in [0, 2, 4, 6, 8, 0, 8] {
         equal(
             log.append(sequenced(id, 0, base)).await?,

@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     coordinator::shard::ReplyToken,
+    planted::Planted,
     protocol::{ErrorCode, consumer},
 };
 
@@ -82,7 +83,9 @@ impl ClassicGroup {
         group.state = State::Stable;
         for (id, member) in members {
             group.insert(&id, member);
-            group.renew_session(step, &id);
+            if !step.planted.has(Planted::B140) {
+                group.renew_session(step, &id);
+            }
         }
         if !has_leader {
             group.rebalance(step, "converted to a classic group", None);

@@ -51,10 +51,11 @@ impl ConsumerGroup {
         owned: Option<&Partitions>,
     ) -> CurrentAssignment {
         // A member that reports nothing has revoked nothing.
+        let keeps_all = !step.planted.has(Planted::B141);
         let still_owns = |partitions: &BTreeMap<Partition, i32>| {
             partitions
                 .keys()
-                .any(|partition| owned.is_none_or(|owned| owned.contains(partition)))
+                .any(|partition| owned.map_or(keeps_all, |owned| owned.contains(partition)))
         };
         let current = &member.current;
         // The target may predate the member's subscription.

@@ -1,0 +1,158 @@
+//! Focused scenarios for idempotent producers, groups, transactions and compaction.
+
+use seedlog_sim::{
+    disk::Survival,
+    group::{Group, MemberFault, Protocol},
+    history::Acks,
+    plan::{Audit, Fault, Glob, PlannedDiskFault},
+    random::Stream,
+    scenario::{Producers, Rule, Scenario},
+    transaction::{Processor, TransactionStep},
+};
+
+fn crash(stream: &mut Stream) -> Fault {
+    Fault::Crash {
+        node: 0,
+        down_ms: stream.magnitude(1..=500),
+    }
+}
+
+fn slow_producer() -> Producers {
+    Producers {
+        pause_ms: (100, 300),
+        ..Producers::new(1, Acks::All)
+    }
+}
+
+/// Appends fail for lack of space, and are retried.
+pub(super) fn failed_writes(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for _ in 0..6 {
+        let fault = PlannedDiskFault::FailWrite {
+            file: Glob::new("t0-*.log"),
+            times: 1,
+            no_space: true,
+            short: stream.one_in(2),
+        };
+        scenario = scenario.fault_at(stream.within(500..=6_000), Fault::Disk { node: 0, fault });
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .config("internal.segment.bytes", "4000")
+        .idempotent_producers(Producers::new(1, Acks::All))
+        .shipped_producers(1)
+        .readers(1)
+        .fault_at(stream.within(500..=6_000), crash(stream))
+        .lasting_ms(7_000)
+}
+
+/// KIP-848 members come and go while others revoke partitions.
+pub(super) fn rebalances(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for at in (1_000..20_000).step_by(1_500) {
+        let for_ms = stream.within(200..=4_000);
+        let fault = *stream.pick(&[
+            MemberFault::Leave { for_ms },
+            MemberFault::Leave { for_ms },
+            MemberFault::Zombie { for_ms },
+        ]);
+        scenario = scenario.fault_at(
+            at,
+            Fault::Member {
+                member: stream.index(3),
+                fault,
+            },
+        );
+    }
+    scenario
+        .topic("t0", 4, Rule::Durable)
+        .producers(slow_producer())
+        .group(Group::new("app").members(3, Protocol::Consumer))
+        .fault_at(stream.within(1..=20_000), crash(stream))
+        .lasting_ms(20_000)
+}
+
+/// Instances of both protocol versions fence each other while the coordinator restarts.
+pub(super) fn transactions(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for _ in 0..4 {
+        let step = *stream.pick(TransactionStep::ALL);
+        let fault = Fault::AtStep(
+            step,
+            stream.magnitude(100..=20_000),
+            Box::new(crash(stream)),
+        );
+        scenario = scenario.fault_at(stream.within(1..=25_000), fault);
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .processors(1 + stream.index(2), Processor::V1)
+        .processors(1 + stream.index(2), Processor::V2)
+        .lasting_ms(30_000)
+}
+
+/// The cleaner runs on tombstones and aborted transactions, with one restart.
+pub(super) fn compaction(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .property("offsets.topic.num.partitions", "1")
+        .property("transaction.state.log.num.partitions", "1")
+        .property("log.cleaner.backoff.ms", "400")
+        .property(
+            "log.cleaner.io.buffer.load.factor",
+            stream.pick::<&str>(&["0.9", "0.000001"]),
+        )
+        .fault_at(
+            1,
+            Fault::Audit {
+                audit: Audit::CoordinatorCompaction,
+                place: 0,
+            },
+        )
+        .fault_at(stream.within(1..=20_000), crash(stream))
+        .lasting_ms(20_000)
+}
+
+/// Audits run undisturbed, and then the broker reloads the state that they left.
+pub(super) fn audits(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for audit in [
+        Audit::Groups,
+        Audit::Groups,
+        Audit::Sequences,
+        Audit::Records,
+        Audit::Retention,
+        Audit::Lookups,
+        Audit::FetchSession,
+        Audit::DeleteRecords,
+    ] {
+        scenario = scenario.fault_at(
+            stream.within(1_000..=3_000),
+            Fault::Audit { audit, place: 0 },
+        );
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .config("internal.segment.bytes", "2000")
+        .property("log.retention.check.interval.ms", "500")
+        .producers(slow_producer())
+        .group(Group::new("app").members(1, Protocol::Manual))
+        .fault_at(stream.within(3_500..=6_000), crash(stream))
+}
+
+/// A coordinator loads acknowledged commits that lie above its checkpointed high watermark.
+pub(super) fn coordinator_restart(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let at = stream.within(2_000..=4_000);
+    let protocol = *stream.pick(&[Protocol::Manual, Protocol::Eager, Protocol::Consumer]);
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .producers(slow_producer())
+        .group(Group::new("app").members(1, protocol))
+        .property("replica.high.watermark.checkpoint.interval.ms", "60000")
+        // No later commit hides a lost one.
+        .fault_at(at, Fault::Lull { for_ms: 20_000 })
+        .fault_at(
+            at + stream.within(500..=3_000),
+            Fault::PowerLossAll {
+                down_ms: 100,
+                survival: Survival::Mixed,
+            },
+        )
+}

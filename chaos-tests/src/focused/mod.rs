@@ -1,0 +1,95 @@
+//! Focused scenarios: short random runs, each aimed at one mechanism that the broad swarm rarely stresses.
+//!
+//! They have seeds of their own, `0xf0c5PPNNNN` for run `NNNN` of profile `PP`, which every command accepts.
+
+mod clients;
+mod replication;
+
+use seedlog_sim::{
+    random::{Stream, Streams},
+    scenario::Scenario,
+};
+
+use crate::swarm::{CLUSTER_TEST, Family, TEST};
+
+const PREFIX: u64 = 0xf0c5;
+
+/// Adds topics, clients and faults to empty brokers.
+type Draw = fn(Scenario, &mut Stream) -> Scenario;
+
+/// A kind of focused scenario.
+#[derive(Debug)]
+pub struct Profile {
+    /// Part of its seeds, so it never changes.
+    number: u8,
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// The swarm whose sweeps run it.
+    pub family: Family,
+    draw: Draw,
+}
+
+/// All profiles.
+pub const PROFILES: &[Profile] = &[
+    single(0x01, "failed-writes", clients::failed_writes),
+    single(0x02, "rebalances", clients::rebalances),
+    single(0x03, "transactions", clients::transactions),
+    single(0x04, "compaction", clients::compaction),
+    single(0x05, "audits", clients::audits),
+    cluster(0x10, "coordinator-restart", clients::coordinator_restart),
+    cluster(0x11, "isr-churn", replication::isr_churn),
+    cluster(0x12, "late-requests", replication::late_requests),
+    cluster(0x13, "divergence", replication::divergence),
+    cluster(0x14, "last-replica", replication::last_replica),
+    cluster(0x15, "stale-metadata", replication::stale_metadata),
+    cluster(0x16, "zombie-controller", replication::zombie_controller),
+    cluster(0x17, "catch-up", replication::catch_up),
+    cluster(0x18, "elections", replication::elections),
+];
+
+const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {
+    Profile {
+        number,
+        name,
+        family: Family::Single,
+        draw,
+    }
+}
+
+const fn cluster(number: u8, name: &'static str, draw: Draw) -> Profile {
+    Profile {
+        family: Family::Cluster,
+        ..single(number, name, draw)
+    }
+}
+
+impl Profile {
+    /// Returns the seed of a run, whose number wraps at 65,536.
+    #[must_use]
+    pub fn seed(&self, run: u64) -> u64 {
+        PREFIX << 24 | u64::from(self.number) << 16 | run & 0xffff
+    }
+
+    /// Returns the profile that a seed belongs to.
+    #[must_use]
+    pub fn of(seed: u64) -> Option<&'static Self> {
+        PROFILES.iter().find(|profile| profile.seed(seed) == seed)
+    }
+}
+
+/// Draws the scenario of a focused seed.
+pub(crate) fn scenario(seed: u64) -> Option<Scenario> {
+    let profile = Profile::of(seed)?;
+    let brokers = match profile.family {
+        Family::Single => Scenario::new(TEST.0, TEST.1),
+        Family::Cluster => Scenario::new(CLUSTER_TEST.0, CLUSTER_TEST.1)
+            .brokers(3)
+            .property("broker.session.timeout.ms", "2000")
+            .property("broker.heartbeat.interval.ms", "400")
+            .property("replica.socket.timeout.ms", "3000"),
+    };
+    Some((profile.draw)(
+        brokers,
+        &mut Streams::new(seed).stream("focused"),
+    ))
+}

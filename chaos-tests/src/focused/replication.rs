@@ -1,0 +1,268 @@
+//! Focused scenarios for the ISR, truncation and elections.
+
+use seedlog_sim::{
+    disk::Survival,
+    history::Acks,
+    network::{Cut, Ends, Jam},
+    plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, Trigger},
+    random::Stream,
+    scenario::{CONTROL_PLANE, DATA_PLANE, Producers, Rule, Scenario},
+};
+
+const LEADER: Aim = Aim::Leader { place: 0 };
+const LAG: &str = "replica.lag.time.max.ms";
+const SESSION: &str = "broker.session.timeout.ms";
+
+/// Writes single records, so that the batches of diverged logs line up, and does not wait for followers.
+fn producer() -> Producers {
+    Producers {
+        records: (1, 1),
+        pause_ms: (20, 100),
+        ..Producers::new(1, Acks::Leader)
+    }
+}
+
+const fn path(from: Ends, to: Ends, listener: u16) -> Cut {
+    Cut {
+        from,
+        to,
+        listener: Some(listener),
+    }
+}
+
+const fn cut(from: Ends, to: Ends, listener: u16, for_ms: u64) -> Fault {
+    Fault::Cut {
+        cut: path(from, to, listener),
+        for_ms,
+    }
+}
+
+fn aimed(at: Aim, fault: Fault) -> Fault {
+    Fault::Aimed {
+        at,
+        fault: Box::new(fault),
+    }
+}
+
+const fn restart(down_ms: u64) -> Fault {
+    Fault::CleanStop { node: 0, down_ms }
+}
+
+const fn power_loss(node: usize, down_ms: u64) -> Fault {
+    Fault::PowerLoss {
+        node,
+        down_ms,
+        survival: Survival::Nothing,
+    }
+}
+
+const fn slow_control_plane(by_ms: u64, for_ms: u64) -> Fault {
+    Fault::Jam {
+        path: path(Ends::Nodes, Ends::Nodes, CONTROL_PLANE),
+        jam: Jam {
+            by_ms,
+            bandwidth: 20_000,
+        },
+        for_ms,
+    }
+}
+
+/// A follower catches up and falls behind again faster than the controller commits ISR changes.
+pub(super) fn isr_churn(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (follower, mut at) = (Ends::Node(stream.index(3)), 500);
+    for for_ms in [3_000, 4_000, 8_000] {
+        scenario = scenario.fault_at(at, cut(follower, Ends::Nodes, DATA_PLANE, for_ms));
+        at += for_ms + stream.within(30..=300);
+    }
+    scenario
+        .topic("t0", 2, Rule::Durable)
+        .replication(3, 2)
+        .producers(producer())
+        .property(LAG, "500")
+        .property(SESSION, "9000")
+        .property("broker.heartbeat.interval.ms", "2000")
+        .property("replica.socket.timeout.ms", "10000")
+        .fault_at(1, slow_control_plane(stream.within(200..=400), at))
+        .lasting_ms(at)
+}
+
+/// An AlterPartition request arrives after its retry and after later ISR changes.
+pub(super) fn late_requests(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let node = stream.index(3);
+    let when = Trigger::Event {
+        node,
+        event: Decisive::IsrProposed,
+        nth: 1,
+        after_ms: 0,
+    };
+    let fault = LinkFault::Stall {
+        for_ms: stream.within(8_000..=10_000),
+    };
+    scenario
+        .topic("t0", 3, Rule::Durable)
+        .replication(3, 1)
+        .producers(producer())
+        .property(LAG, "500")
+        .property(SESSION, "9000")
+        .fault_at(
+            500,
+            cut(
+                Ends::Node((node + 1) % 3),
+                Ends::Node(node),
+                DATA_PLANE,
+                12_000,
+            ),
+        )
+        .fault_at(
+            2_500,
+            cut(Ends::Nodes, Ends::Node(node), DATA_PLANE, 10_000),
+        )
+        .fault(when, Fault::Link { node, fault })
+        .lasting_ms(13_000)
+}
+
+/// Two replicas lead in turn without fetching from each other.
+pub(super) fn divergence(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut at = 1_000;
+    for _ in 0..stream.within(2..=5) {
+        at += stream.within(1_000..=3_000);
+        scenario = scenario.fault_at(at, aimed(LEADER, restart(50)));
+    }
+    scenario
+        .topic("t0", 3, Rule::Durable)
+        .replication(2, 2)
+        .config("internal.segment.bytes", "1500")
+        .producers(producer())
+        .idempotent_producers(Producers {
+            acks: Acks::All,
+            ..producer()
+        })
+        .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, at + 1_000))
+        .lasting_ms(at + 3_000)
+}
+
+/// An eligible replica loses its unflushed records, and the leader stops before it has them again.
+pub(super) fn last_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let follower = Aim::Follower { place: 0, nth: 0 };
+    scenario
+        .topic("t0", 1, Rule::Replicated)
+        .replication(2, 2)
+        .producers(producer())
+        .readers(1)
+        .fault_at(
+            1_000,
+            cut(
+                Ends::Nodes,
+                Ends::Nodes,
+                DATA_PLANE,
+                stream.within(4_000..=20_000),
+            ),
+        )
+        .fault_at(1_200, aimed(follower, power_loss(0, 100)))
+        .fault_at(stream.within(6_000..=9_000), aimed(LEADER, restart(2_000)))
+        .lasting_ms(12_000)
+}
+
+/// The leadership moves away and back while a follower gets no metadata.
+pub(super) fn stale_metadata(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let follower = Aim::Follower {
+        place: 0,
+        nth: stream.index(2),
+    };
+    for at in [4_000, 7_000, 9_000] {
+        scenario = scenario.fault_at(
+            at,
+            Fault::Ordered {
+                order: Order::ElectPreferred { place: 0 },
+            },
+        );
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .producers(producer())
+        .property(SESSION, "9000")
+        .fault_at(
+            500,
+            aimed(
+                follower,
+                cut(Ends::Nodes, Ends::Node(0), CONTROL_PLANE, 11_000),
+            ),
+        )
+        .fault_at(1_000, aimed(LEADER, restart(50)))
+        .lasting_ms(12_000)
+}
+
+/// A deposed controller whose clock stands still is reachable when newer leaders change their ISR.
+pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for fault in [
+        cut(
+            Ends::After(1 + stream.index(2)),
+            Ends::Node(0),
+            CONTROL_PLANE,
+            12_000,
+        ),
+        Fault::Clock {
+            node: 0,
+            fault: ClockFault::Stall { for_ms: 12_000 },
+        },
+        Fault::Pause {
+            node: 0,
+            for_ms: 7_000,
+        },
+    ] {
+        scenario = scenario.fault_at(1_000, aimed(Aim::Controller, fault));
+    }
+    scenario
+        .topic("t0", 6, Rule::Durable)
+        .replication(3, 1)
+        .producers(Producers {
+            count: 2,
+            ..producer()
+        })
+        .property(LAG, "500")
+        .fault_at(500, Fault::Lull { for_ms: 8_000 })
+        .fault_at(8_500, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, 4_000))
+        .lasting_ms(13_000)
+}
+
+/// A follower returns below its leader's log start, or with an empty disk.
+pub(super) fn catch_up(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (node, down_ms) = (stream.index(3), stream.within(3_000..=6_000));
+    let fault = if stream.one_in(2) {
+        Fault::Wipe { node, down_ms }
+    } else {
+        power_loss(node, down_ms)
+    };
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .config("internal.segment.bytes", "1000")
+        .config("retention.bytes", "2000")
+        .property("log.retention.check.interval.ms", "300")
+        .producers(producer())
+        .readers(1)
+        .fault_at(1_000, fault)
+        .lasting_ms(12_000)
+}
+
+/// Controllers fail in quick succession on a slow network, so votes split and metadata logs diverge.
+pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for at in (1_000..30_000).step_by(2_000) {
+        let millis = stream.magnitude(300..=4_000);
+        let fault = match stream.below(3) {
+            0 => power_loss(0, millis),
+            1 => cut(Ends::Node(0), Ends::Nodes, CONTROL_PLANE, 1_000 + millis),
+            _ => cut(Ends::Node(0), Ends::After(1), CONTROL_PLANE, 1_000 + millis),
+        };
+        scenario = scenario.fault_at(at + stream.below(1_000), aimed(Aim::Controller, fault));
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .operators(2)
+        .property("controller.quorum.election.timeout.ms", "500")
+        .property("controller.quorum.fetch.timeout.ms", "1000")
+        .fault_at(1, slow_control_plane(stream.magnitude(1..=150), 30_000))
+        .lasting_ms(30_000)
+}
