@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
-    protocol::ErrorCode,
+    protocol::{ApiKey, ErrorCode},
     storage::{FilePath, StorageFault},
 };
 
@@ -350,6 +350,21 @@ pub enum Event {
         connection: ConnectionId,
         /// The limit that was exceeded, in bytes.
         limit: usize,
+    },
+    /// ACLs denied a request or a part of it. Only its first denial is reported.
+    RequestDenied {
+        /// The request's API.
+        api: ApiKey,
+        /// The sender, as `User:alice`.
+        principal: String,
+        /// The sender's address.
+        client: std::net::IpAddr,
+        /// The missing permission, as `Write`.
+        operation: String,
+        /// The resource, as `Topic:orders`.
+        resource: String,
+        /// False while a starting node admits only super users.
+        is_metadata_loaded: bool,
     },
     /// A clean shutdown was marked, or was found at start.
     CleanShutdown {

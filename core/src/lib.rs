@@ -32,6 +32,7 @@
 //!
 //! Machines are modules; each says at its top what it decides, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
+mod acl;
 pub mod batch;
 mod boundary;
 pub mod broker;

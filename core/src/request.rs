@@ -2,7 +2,7 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use crate::{forwarding::Principal, ids::ConnectionId, protocol::ClientId};
+use crate::{acl::Subject, forwarding::Principal, ids::ConnectionId, protocol::ClientId};
 
 /// A request being executed: where its response goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +28,8 @@ pub(crate) struct Call {
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
     pub(crate) principal: Arc<Principal>,
+    /// Set by authorization. `None` if no ACLs apply: without an authorizer, for a super user and for the broker itself.
+    pub(crate) subject: Option<Arc<Subject>>,
     /// A slice of the request frame: copy it to keep it beyond the request.
     pub(crate) client_id: ClientId,
     /// The listener that accepted the connection, by its index in the configuration.

@@ -301,6 +301,21 @@ pub fn log(event: &Event) {
         Event::RangeUnreadable { file, fault } => {
             tracing::error!(?file, %fault, "cannot read the records of a Fetch response");
         }
+        Event::RequestDenied {
+            api,
+            principal,
+            client,
+            operation,
+            resource,
+            is_metadata_loaded,
+        } => {
+            let hint = if *is_metadata_loaded {
+                ""
+            } else {
+                ": only super.users are admitted until the metadata is loaded"
+            };
+            tracing::warn!(%api, principal, %client, %operation, resource, "denied request{hint}");
+        }
         Event::ConnectionEvicted { connection, limit } => tracing::warn!(
             connection = connection.0,
             limit,

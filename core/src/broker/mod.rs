@@ -110,7 +110,6 @@ impl Broker {
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
         let mut broker = Self {
             coordinators: Coordinators::new(&Layers::new(&fixed, &none, &none)),
-            fixed,
             links: Links::new(config.node_id, rng.next_u64()),
             rng,
             now,
@@ -119,12 +118,14 @@ impl Broker {
             stage: Stage::Reading(Box::new(startup)),
             cluster: None,
             frontend: Frontend::new(
+                &fixed,
                 memory,
                 listeners,
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),
             replicas: ReplicaManager::new(config.node_id, root, memory),
+            fixed,
             reads_near: settings.reads_near_replicas,
             connection_limits: None,
             idle_configs: Default::default(),

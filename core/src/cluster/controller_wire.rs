@@ -11,9 +11,10 @@ use crate::{
         ApiKey, ClientRequest, EncodeError, ErrorCode, KafkaString, ResponseError, decode_body,
         encode_body,
         messages::{
-            AddRaftVoterRequestData, AllocateProducerIdsRequestData, AlterConfigsRequestData,
-            AlterPartitionRequestData, BrokerHeartbeatRequestData, BrokerRegistrationRequestData,
-            CreatableTopic, CreatePartitionsRequestData, CreateTopicsRequestData,
+            AddRaftVoterRequestData, AllocateProducerIdsRequestData, AlterClientQuotasRequestData,
+            AlterConfigsRequestData, AlterPartitionRequestData, BrokerHeartbeatRequestData,
+            BrokerRegistrationRequestData, CreatableTopic, CreateAclsRequestData,
+            CreatePartitionsRequestData, CreateTopicsRequestData, DeleteAclsRequestData,
             DeleteTopicsRequestData, DescribeQuorumRequestData, ElectLeadersRequestData,
             IncrementalAlterConfigsRequestData, RemoveRaftVoterRequestData,
             UpdateFeaturesRequestData, UpdateRaftVoterRequestData,
@@ -25,6 +26,8 @@ use crate::{
 const CREATE_TOPICS: i16 = 7;
 const CREATE_PARTITIONS: i16 = 3;
 const ALTER_CONFIGS: i16 = 1;
+const ACLS: i16 = 3;
+const CLIENT_QUOTAS: i16 = 1;
 const REGISTRATION: i16 = 4;
 const HEARTBEAT: i16 = 1;
 const ELECT_LEADERS: i16 = 2;
@@ -50,6 +53,9 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
         AnyRequest::AllocateProducerIds(_) => {
             return (ApiKey::AllocateProducerIds, ALLOCATE_PRODUCER_IDS);
         }
+        AnyRequest::CreateAcls(_) => return (ApiKey::CreateAcls, ACLS),
+        AnyRequest::DeleteAcls(_) => return (ApiKey::DeleteAcls, ACLS),
+        AnyRequest::AlterClientQuotas(_) => return (ApiKey::AlterClientQuotas, CLIENT_QUOTAS),
         AnyRequest::ReplaceConfigs(_) => return (ApiKey::AlterConfigs, REPLACE_CONFIGS),
         AnyRequest::UpdateFeatures(_, version) => return (ApiKey::UpdateFeatures, *version),
     };
@@ -78,6 +84,9 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
         AnyRequest::Voters(VoterRequest::Update(request)) => write(version, request),
 
         AnyRequest::AllocateProducerIds(request) => write(version, request),
+        AnyRequest::CreateAcls(request) => write(version, request),
+        AnyRequest::DeleteAcls(request) => write(version, request),
+        AnyRequest::AlterClientQuotas(request) => write(version, request),
         AnyRequest::ReplaceConfigs(request) => write(version, request),
         AnyRequest::UpdateFeatures(request, _) => write(version, request),
     }
@@ -115,6 +124,15 @@ pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, Resp
 
         AnyRequest::AllocateProducerIds(_) => {
             decode_body::<AllocateProducerIdsRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::CreateAcls(_) => {
+            decode_body::<CreateAclsRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::DeleteAcls(_) => {
+            decode_body::<DeleteAclsRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::AlterClientQuotas(_) => {
+            decode_body::<AlterClientQuotasRequestData>(version, body).map(AnyReply::response)
         }
         AnyRequest::ReplaceConfigs(_) => {
             decode_body::<AlterConfigsRequestData>(version, body).map(AnyReply::response)

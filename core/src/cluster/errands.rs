@@ -122,6 +122,8 @@ impl Errands {
     /// Returns the principal and address of the client that a request is forwarded for; `None` for this broker's own.
     pub(super) fn client(&self, id: ErrandId) -> Option<(&Principal, IpAddr)> {
         match &self.errands.get(&id)?.purpose {
+            // The broker creates internal topics under its own principal.
+            Purpose::Client(ReplyTo::InternalTopic(..), _) => None,
             Purpose::Client(to, principal) => Some((principal, to.client())),
             Purpose::Registration
             | Purpose::OwnVoter

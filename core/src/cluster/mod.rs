@@ -108,6 +108,7 @@ pub(crate) struct Cluster {
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
     watch: Watch,
+    has_caught_up: bool,
     addresses: Addresses,
     voter_changes: VoterChanges,
     joining: Joining,
@@ -158,6 +159,7 @@ impl Cluster {
             errands: Errands::default(),
             features: FeatureUpdates::new(config, founding_id),
             askers: BTreeMap::new(),
+            has_caught_up: false,
             next_ticket: 0,
             events: VecDeque::new(),
             watch: Watch::default(),
@@ -310,6 +312,9 @@ impl Cluster {
             if self.ask_controller(now) {
                 continue;
             }
+            self.has_caught_up = self.has_caught_up
+                || self.controller.leading_epoch().is_some()
+                || self.raft.is_caught_up();
             return self.poll_replica();
         }
     }

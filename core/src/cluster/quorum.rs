@@ -49,6 +49,11 @@ impl Cluster {
         }
     }
 
+    /// Returns whether the image has been current at some time since the start.
+    pub(crate) const fn has_caught_up(&self) -> bool {
+        self.has_caught_up
+    }
+
     /// Takes the oldest answer to another replica.
     pub(crate) fn poll_peer_reply(&mut self) -> Option<(PeerTicket, PeerReply)> {
         self.raft.poll_reply()

@@ -208,6 +208,17 @@ fn contradictions(values: &OverrideMap) -> Vec<ConfigError> {
             "You must set `node.id` to the same value as `broker.id`.",
         ));
     }
+    let mut super_users = values
+        .get("super.users")
+        .into_iter()
+        .flat_map(|users| users.split(';'));
+    if let Some(user) = super_users.find(|user| !user.trim().is_empty() && !user.contains(':')) {
+        errors.push(ConfigError::value(
+            "super.users",
+            user,
+            "a principal has the form User:alice",
+        ));
+    }
     if let Err(error) = validate_broker_values(&|name| number(values, name)) {
         errors.push(error);
     }

@@ -1,12 +1,18 @@
 //! All requests to the controller. [`ControllerRequest`] and [`ControllerReply`] are public and exhaustive, so new APIs go here.
 
-use super::{ControllerReply, ControllerRequest, messages::wire_string, refusal};
+use super::{
+    ControllerReply, ControllerRequest,
+    decide::{acls, client_quotas},
+    messages::wire_string,
+    refusal,
+};
 use crate::protocol::{
     ErrorCode, ResponseBody,
     messages::{
-        AllocateProducerIdsRequestData, AllocateProducerIdsResponseData, AlterConfigsRequestData,
-        AlterConfigsResponseData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
-        alter_configs_response::AlterConfigsResourceResponse,
+        AllocateProducerIdsRequestData, AllocateProducerIdsResponseData,
+        AlterClientQuotasRequestData, AlterConfigsRequestData, AlterConfigsResponseData,
+        CreateAclsRequestData, DeleteAclsRequestData, UpdateFeaturesRequestData,
+        UpdateFeaturesResponseData, alter_configs_response::AlterConfigsResourceResponse,
     },
 };
 
@@ -16,6 +22,9 @@ pub(crate) enum AnyRequest {
     Public(ControllerRequest),
     Voters(super::VoterRequest),
     AllocateProducerIds(AllocateProducerIdsRequestData),
+    CreateAcls(CreateAclsRequestData),
+    DeleteAcls(DeleteAclsRequestData),
+    AlterClientQuotas(AlterClientQuotasRequestData),
     /// The non-incremental `AlterConfigs`.
     ReplaceConfigs(AlterConfigsRequestData),
     /// With the version that it came in.
@@ -57,6 +66,15 @@ impl AnyRequest {
             Self::Public(request) => refusal::refused(request, error, message).into(),
             Self::AllocateProducerIds(_) => {
                 AnyReply::response(AllocateProducerIdsResponseData::default().with_error_code(code))
+            }
+            Self::CreateAcls(request) => {
+                AnyReply::response(acls::reject_create(request, error, message))
+            }
+            Self::DeleteAcls(request) => {
+                AnyReply::response(acls::reject_delete(request, error, message))
+            }
+            Self::AlterClientQuotas(request) => {
+                AnyReply::response(client_quotas::reject_alter(request, error, message))
             }
             Self::ReplaceConfigs(request) => {
                 let results = request.resources.iter().map(|resource| {

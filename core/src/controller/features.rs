@@ -92,6 +92,8 @@ pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeature
 /// Something that a node may do only once the cluster has finalized a feature level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Capability {
+    /// ACL and client quota records.
+    AccessControl,
     /// Producer id blocks and producer snapshots.
     ProducerIds,
     /// Voter sets after the first, on which earlier releases may exit.
@@ -113,6 +115,7 @@ impl Capability {
     const fn requirement(self) -> (&'static str, &'static str, u16) {
         match self {
             Self::VoterChanges => ("voter changes", METADATA_VERSION, 3),
+            Self::AccessControl => ("ACLs and client quotas", METADATA_VERSION, 3),
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),

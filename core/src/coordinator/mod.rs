@@ -12,10 +12,10 @@ mod shard;
 mod txn;
 
 pub(crate) use self::{
-    group::txn_commit_error,
+    group::{group_error, txn_commit_error},
     guard::VerificationGuard,
     markers::markers_response,
     partitioning::partition_for,
     service::{CoordinatorRequest, GroupCoordinator},
-    txn::{BrokerCall, PartitionErrors, TransactionCoordinator, Verification},
+    txn::{BrokerCall, PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };

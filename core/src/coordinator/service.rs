@@ -138,6 +138,7 @@ impl<S: Shard> Coordinator<S> {
                 version: call.version,
                 client_id: context.client_id.clone(),
                 client: call.client,
+                subject: context.subject.clone(),
                 is_write: is_write(request.api()),
                 guard,
             };

@@ -12,6 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
+    acl::Subject,
     batch::{Marker, ProducerState},
     config::Layers,
     controller::image::{Change, MetadataImage},
@@ -57,6 +58,7 @@ pub(crate) struct Caller<'request> {
     pub(crate) client_id: &'request str,
     /// As Kafka prints it: `/127.0.0.1`.
     pub(crate) client_host: &'request str,
+    pub(crate) subject: Option<&'request Subject>,
 }
 
 /// The output of a step.

@@ -44,6 +44,9 @@ const fn is_forwardable(api: ApiKey) -> bool {
         api,
         ApiKey::CreateTopics
             | ApiKey::DeleteTopics
+            | ApiKey::AlterClientQuotas
+            | ApiKey::DeleteAcls
+            | ApiKey::CreateAcls
             | ApiKey::AddRaftVoter
             | ApiKey::RemoveRaftVoter
             | ApiKey::CreatePartitions
@@ -163,6 +166,13 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
     match body {
         ResponseBody::CreateTopics(body) => body.topics.iter().any(|it| it.error_code == code),
         ResponseBody::DeleteTopics(body) => body.responses.iter().any(|it| it.error_code == code),
+        ResponseBody::CreateAcls(body) => body.results.iter().any(|it| it.error_code == code),
+        ResponseBody::DeleteAcls(body) => {
+            body.filter_results.iter().any(|it| it.error_code == code)
+        }
+        ResponseBody::AlterClientQuotas(body) => {
+            body.entries.iter().any(|it| it.error_code == code)
+        }
         ResponseBody::CreatePartitions(body) => body.results.iter().any(|it| it.error_code == code),
         ResponseBody::IncrementalAlterConfigs(body) => {
             body.responses.iter().any(|it| it.error_code == code)

@@ -1,7 +1,7 @@
 //! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
 
 use super::{
-    Call, Frontend, RequestContext, Services, admin, alter_configs, config_resources,
+    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, config_resources,
     delete_records, describe, describe_producers, fetch, find_coordinator, leader_epoch,
     list_offsets, log_dirs, markers, metadata, produce, producer_ids, quorum, topic_partitions,
     verification,
@@ -35,7 +35,7 @@ impl Frontend {
             }
             RequestBody::Produce(request) => produce::execute(self, services, call, request, None),
             RequestBody::Fetch(_) if !is_broker => quorum::execute(self, services, call, &body),
-            RequestBody::Fetch(request) => fetch::execute(self, services, call, &request),
+            RequestBody::Fetch(request) => fetch::execute(self, services, call, context, &request),
             RequestBody::InitProducerId(request) => {
                 producer_ids::execute(self, services, call, context, request);
             }
@@ -100,13 +100,13 @@ impl Frontend {
             | RequestBody::DeleteAcls(_)
             | RequestBody::DescribeClientQuotas(_)
             | RequestBody::AlterClientQuotas(_) => {
-                self.close(services.outputs, call.token, "not implemented".to_owned());
+                acls::execute(self, services, call, context, body)
             }
             RequestBody::DescribeLogDirs(request) => {
                 log_dirs::execute(self, services, call, &request);
             }
             RequestBody::DescribeTopicPartitions(request) => {
-                topic_partitions::execute(self, services, call, &request);
+                topic_partitions::execute(self, services, call, context, &request);
             }
             RequestBody::ListConfigResources(request) => {
                 config_resources::execute(self, services, call, &request);

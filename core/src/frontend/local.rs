@@ -52,6 +52,7 @@ impl Frontend {
             .local
             .start(LocalCaller::Transactions(request.id), request.version);
         let context = RequestContext {
+            subject: None,
             principal: Arc::clone(&self.anonymous),
             client_id: ClientId::default(),
             listener: 0,

@@ -8,8 +8,9 @@ use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
+    acl::Authorizer,
     boundary::{self, Output},
-    config::MemoryBudget,
+    config::{MemoryBudget, StaticConfig},
     coordinator::{CoordinatorRequest, VerificationGuard},
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
@@ -25,8 +26,10 @@ use crate::{
     time::Instant,
 };
 
+mod acls;
 mod admin;
 mod alter_configs;
+mod authorize;
 mod config_resources;
 mod connection;
 mod delete_records;
@@ -45,6 +48,7 @@ mod opening;
 mod produce;
 mod producer_ids;
 mod quorum;
+mod quotas;
 mod reply;
 mod services;
 mod session_ids;
@@ -75,6 +79,8 @@ pub(crate) struct Frontend {
     /// The principal of every connection: no listener authenticates.
     anonymous: Arc<Principal>,
     opening: OpeningRequests,
+    authorizer: Option<Authorizer>,
+    buckets: quotas::Buckets,
     produces: produce::PendingProduces,
     producer_ids: producer_ids::ProducerIds,
     fetches: fetch::ParkedFetches,
@@ -92,6 +98,7 @@ pub(crate) struct Frontend {
 
 impl Frontend {
     pub(crate) fn new(
+        fixed: &StaticConfig,
         memory: MemoryBudget,
         listeners: Vec<boundary::Listener>,
         session_slots: usize,
@@ -105,6 +112,8 @@ impl Frontend {
             runnable: VecDeque::new(),
             runnable_quorum: VecDeque::new(),
             opening: OpeningRequests::default(),
+            authorizer: Authorizer::of(fixed),
+            buckets: quotas::Buckets::new(fixed),
             produces: produce::PendingProduces::default(),
             producer_ids: producer_ids::ProducerIds::default(),
             fetches: fetch::ParkedFetches::new(session_slots, memory.reads()),
@@ -157,7 +166,10 @@ impl Frontend {
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
-        if self.opening.on_closed(connection) || self.produces.is_suspended(connection) {
+        if self.opening.on_closed(connection)
+            || self.produces.is_suspended(connection)
+            || self.connections.is_muted(connection)
+        {
             self.connections.abandon(connection, outputs);
         } else {
             self.connections.on_closed(connection, outputs);
@@ -205,14 +217,15 @@ impl Frontend {
             envelope: None,
         };
         let context = RequestContext {
+            subject: None,
             principal: Arc::clone(&self.anonymous),
             client_id: header.client_id,
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
-        match kind {
-            Listener::Broker => self.open_then_execute(services, call, context, body),
-            Listener::Controller => self.execute(services, call, &context, body),
+        if matches!(body, RequestBody::Produce(_)) {
+            self.throttle_produce(services, call, &context, frame.len());
         }
+        self.authorize(services, call, context, body);
     }
 
     /// Continues the request that started an append, read or lookup.
@@ -280,6 +293,7 @@ impl Frontend {
     }
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
+        self.end_throttles(services.now.instant);
         produce::on_timeout(self, services);
         markers::on_timeout(self, services);
         list_offsets::on_timeout(self, services);
@@ -290,6 +304,7 @@ impl Frontend {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let deadlines = [
+            self.connections.mute_deadline(),
             self.produces.deadline(),
             self.markers.deadline(),
             self.lookups.deadline(),
@@ -368,9 +383,10 @@ impl Frontend {
         if call.token.connection.is_dialled() {
             return self.respond_locally(services, call, body.into());
         }
+        let body = self.amend(services, call, body.into());
         let written = match call.envelope {
-            None => encode_response(call.version, call.correlation_id, body.into()),
-            Some(outer) => forwarding::answer(call.version, call.correlation_id, body.into())
+            None => encode_response(call.version, call.correlation_id, body),
+            Some(outer) => forwarding::answer(call.version, call.correlation_id, body)
                 .and_then(|answer| encode_response(ENVELOPE, outer, answer.into())),
         };
         match written {

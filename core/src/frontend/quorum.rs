@@ -72,11 +72,12 @@ pub(super) fn open_envelope(
                 envelope: Some(outer.correlation_id),
             };
             let context = RequestContext {
+                subject: None,
                 principal: forwarded.principal.into(),
                 client_id: header.client_id,
                 listener: context.listener,
             };
-            frontend.execute(services, call, &context, body);
+            frontend.authorize(services, call, context, body);
         }
         Err(error) => frontend.answer(services, outer, forwarding::refuse(error)),
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use crate::{
     boundary::Output,
     cluster::Cluster,
-    controller::image::TopicImage,
+    controller::image::{MetadataImage, TopicImage},
     ids::{Epoch, NodeId, TopicName, Uuid},
     logdir::LogStarts,
     planted::PlantedSet,
@@ -100,6 +100,16 @@ pub(crate) enum TopicRef<'a> {
 }
 
 impl<'a> TopicRef<'a> {
+    pub(crate) fn name(self, image: &'a MetadataImage) -> Result<&'a str, ErrorCode> {
+        match self {
+            Self::Name(name) => Ok(name),
+            Self::Id(id) => image
+                .topic_by_id(id)
+                .map(|topic| topic.name().as_str())
+                .ok_or(ErrorCode::UnknownTopicId),
+        }
+    }
+
     /// Reads the pair of fields of which one is used, depending on the version.
     pub(crate) fn new(name: &'a KafkaString, id: &KafkaUuid, by_id: bool) -> Self {
         if by_id {

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Call, Frontend, Services,
+    Call, Frontend, RequestContext, Services,
     metadata::{TOPIC_OPERATIONS, text},
 };
 use crate::{
+    acl::{Operation, Resource},
     controller::{
         decide::{invalid_topic_name, is_internal_topic},
         image::{MetadataImage, NO_LEADER, PartitionImage},
@@ -29,6 +30,7 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    context: &RequestContext,
     request: &DescribeTopicPartitionsRequestData,
 ) {
     let names: BTreeSet<&str> = request
@@ -65,11 +67,32 @@ pub(super) fn execute(
         start: cursor.unwrap_or_default(),
         limit: limit.min(request.response_partition_limit.into()).max(1),
     };
-    let response = if names.is_empty() {
-        page.describe(page.image.topics().map(|topic| topic.name().as_str()))
-    } else {
-        page.describe(names.into_iter())
+    let is_visible = |name: &&str| {
+        context.subject.as_ref().is_none_or(|subject| {
+            subject.may(
+                page.image.acls(),
+                Operation::Describe,
+                Resource::Topic,
+                name,
+            )
+        })
     };
+    let mut response = if names.is_empty() {
+        page.describe(
+            page.image
+                .topics()
+                .map(|topic| topic.name().as_str())
+                .filter(is_visible),
+        )
+    } else {
+        page.describe(names.iter().copied().filter(is_visible))
+    };
+    let denied = names.range(page.start.0..).filter(|name| !is_visible(name));
+    response.topics.extend(denied.map(|name| {
+        Topic::default()
+            .with_name(Some(text(name)))
+            .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
+    }));
     frontend.answer(services, call, response);
 }
 

@@ -40,6 +40,15 @@ pub(super) struct Following {
 }
 
 impl Raft {
+    /// Returns whether a follower has committed all that its leader has. A new leader knows that only after a commit in its epoch.
+    pub(crate) fn is_caught_up(&self) -> bool {
+        self.last_committed.0 == self.epoch
+            && self
+                .following
+                .high_watermark
+                .is_some_and(|end| self.high_watermark >= end)
+    }
+
     /// Returns whether the log is being cut or replaced.
     pub(super) const fn is_busy(&self) -> bool {
         self.cut.is_some() || self.installing.is_some()

@@ -163,9 +163,10 @@ fn contradictory_listeners_are_explained() {
 fn what_is_missing_is_refused_and_not_ignored() {
     for (lines, word) in [
         (
-            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-            "access control",
+            "authorizer.class.name=org.example.Authorizer",
+            "StandardAuthorizer",
         ),
+        ("super.users=admin", "User:alice"),
         (
             "create.topic.policy.class.name=org.example.Policy",
             "policies for new topics",

@@ -46,10 +46,6 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
 /// Classes that Kafka would load and that are asked before something is allowed or done.
 const CLASSES: &[(&str, &str)] = &[
     (
-        "authorizer.class.name",
-        "access control is not supported in this release, so every client has full access",
-    ),
-    (
         "create.topic.policy.class.name",
         "policies for new topics are not supported",
     ),

@@ -67,8 +67,6 @@ pub(super) const KEYS: &[ConfigKey] = &[
     known("num.replica.alter.log.dirs.threads", Int, None, Any, ReadOnly),
     known("num.replica.fetchers", Int, Some("1"), AtLeast(1), ClusterWide),
     key("process.roles", List, None, ListOf { values: &["broker", "controller"], empty: false }, ReadOnly, "Whether this node is a broker, a controller, or both.").required(),
-    known("quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly),
-    known("quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly),
     known("replica.alter.log.dirs.io.max.bytes.per.second", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide),
     key("replica.fetch.backoff.ms", Int, Some("1000"), AtLeast(0), ReadOnly, "Delay before a follower retries a failed fetch."),
     key("replica.fetch.max.bytes", Int, Some("1048576"), AtLeast(0), ReadOnly, "Maximum bytes per partition in a follower fetch."),

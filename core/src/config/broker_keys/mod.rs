@@ -3,6 +3,7 @@
 //! Settings without effect here are kept too: a `server.properties` written for Kafka is then understood, checked by
 //! type and explained, and `DescribeConfigs` shows what Kafka's tools expect to find.
 
+mod access;
 mod cluster;
 mod coordinators;
 mod log;
@@ -12,7 +13,8 @@ mod security;
 
 use super::key::ConfigKey;
 
-const AREAS: [&[ConfigKey]; 6] = [
+const AREAS: [&[ConfigKey]; 7] = [
+    access::KEYS,
     cluster::KEYS,
     coordinators::KEYS,
     log::KEYS,
@@ -109,13 +111,13 @@ mod tests {
         let all = names.len();
         names.dedup();
         assert_eq!(names.len(), all);
-        // 360 definitions and the three that exist only as dynamic configs.
+        // 360 definitions, the authorizer's two, and the three that exist only as dynamic configs.
         assert_eq!(
             names
                 .iter()
                 .filter(|name| !name.starts_with("seedlog."))
                 .count(),
-            363
+            365
         );
     }
 

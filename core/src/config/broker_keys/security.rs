@@ -13,7 +13,6 @@ use crate::config::{
 /// Sorted by name.
 #[rustfmt::skip] // one row a line: a table is read by column
 pub(super) const KEYS: &[ConfigKey] = &[
-    known("authorizer.class.name", String, Some(""), Any, ReadOnly),
     known("delegation.token.expiry.check.interval.ms", Long, Some("3600000"), AtLeast(1), ReadOnly),
     known("delegation.token.expiry.time.ms", Long, Some("86400000"), AtLeast(1), ReadOnly),
     known("delegation.token.max.lifetime.ms", Long, Some("604800000"), AtLeast(1), ReadOnly),

@@ -4,11 +4,13 @@
 //! committed; an old leader and a new one therefore agree by construction. Codes and messages are those of Kafka
 //! 4.3.1's controller.
 
+pub(crate) mod acls;
 mod alter_configs;
 mod alter_partition;
 mod auto_create;
 mod bootstrap;
 mod brokers;
+pub(crate) mod client_quotas;
 mod config_target;
 mod create_partitions;
 mod create_topics;

@@ -5,6 +5,7 @@
 //! or numbers. Equal images have equal [`MetadataImage::state_hash`]es on every node, whether they were built from the
 //! log, from a snapshot, or from both.
 
+mod access;
 mod cluster;
 mod configs;
 mod index;
@@ -14,6 +15,7 @@ mod topics;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+pub(crate) use self::access::QuotaKey;
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},
@@ -154,6 +156,7 @@ pub struct MetadataImage {
     brokers: Brokers,
     topics: Topics,
     configs: Configs,
+    access: access::Access,
     group_configs: BTreeMap<String, OverrideMap>,
     next_producer_id: i64,
 }
@@ -180,6 +183,8 @@ impl MetadataImage {
         }
         match record {
             Record::NoOp(_) => Ok(Change::None),
+            Record::Acl(record) => Ok(self.access.replay_acl(record.clone())),
+            Record::ClientQuota(record) => Ok(self.access.replay_quota(record.clone())),
             Record::FeatureLevel(record) => self.replay_feature_level(&record.name, record.level),
             Record::ClusterId(record) => self.replay_cluster_id(&record.cluster_id),
             Record::Voters(record) => {

@@ -61,6 +61,7 @@ impl MetadataImage {
                 .into(),
             );
         }
+        self.access.records().for_each(&mut *emit);
         for broker in self.brokers.all().values() {
             emit(broker.to_record().into());
         }

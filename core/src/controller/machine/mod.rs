@@ -30,9 +30,9 @@ use super::{
     AnyReply, AnyRequest,
     batch_size::BatchSize,
     decide::{
-        Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, allocate_producer_ids, alter_configs,
-        alter_partition, auto_create_topics, create_partitions, create_topics, delete_topics,
-        elect_leaders, replace_configs, update_features,
+        Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
+        alter_configs, alter_partition, auto_create_topics, client_quotas, create_partitions,
+        create_topics, delete_topics, elect_leaders, replace_configs, update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -223,6 +223,11 @@ impl Controller {
             AnyRequest::Public(request) => return self.handle(now, ticket, request),
             AnyRequest::AllocateProducerIds(ref data) => {
                 allocate_producer_ids(image, data).map(AnyReply::response)
+            }
+            AnyRequest::CreateAcls(ref data) => acls::create(image, data).map(AnyReply::response),
+            AnyRequest::DeleteAcls(ref data) => acls::delete(image, data).map(AnyReply::response),
+            AnyRequest::AlterClientQuotas(ref data) => {
+                client_quotas::alter(image, data).map(AnyReply::response)
             }
             AnyRequest::ReplaceConfigs(ref data) => {
                 replace_configs(image, &self.context(), data).map(AnyReply::response)

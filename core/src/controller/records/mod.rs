@@ -5,11 +5,13 @@
 //! cannot be skipped, for it may change anything: it is refused by name. It cannot appear either before the cluster's
 //! `metadata.version` has been raised to the level that brings it, and a build refuses a level above its own.
 
+mod access;
 mod cluster;
 mod codec;
 mod topics;
 
 pub use self::{
+    access::{AclV1, ClientQuotaV1},
     cluster::{
         BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1, FeatureLevelV1,
         FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1, UnregisterBrokerV1,
@@ -172,6 +174,10 @@ records! {
     ProducerIds(ProducerIdsV1) = 14 v 1 level 2,
     /// A group config is set or removed.
     GroupConfig(GroupConfigV1) = 15 v 1 level 2,
+    /// An ACL is created or deleted.
+    Acl(AclV1) = 29 v 1 level 3,
+    /// A client quota is set or removed.
+    ClientQuota(ClientQuotaV1) = 30 v 1 level 3,
 }
 
 #[cfg(test)]

@@ -14,7 +14,30 @@ fn endpoint() -> EndpointV1 {
 }
 
 fn samples() -> Vec<Record> {
-    [cluster_samples(), topic_samples()].concat()
+    [cluster_samples(), topic_samples(), access_samples()].concat()
+}
+
+fn access_samples() -> Vec<Record> {
+    vec![
+        AclV1 {
+            resource_type: 2,
+            pattern_type: 3,
+            name: "t".into(),
+            principal: "U:a".into(),
+            host: "*".into(),
+            operation: 4,
+            permission_type: 3,
+            is_present: true,
+        }
+        .into(),
+        ClientQuotaV1 {
+            user: Some("a".into()),
+            client_id: None,
+            key: "k".into(),
+            value: Some(5),
+        }
+        .into(),
+    ]
 }
 
 fn cluster_samples() -> Vec<Record> {

@@ -30,7 +30,6 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
 pub(super) use self::consumer::Matcher;
-pub(crate) use self::offsets::txn_commit_error;
 use self::{
     loader::Loader,
     membership::Membership,
@@ -39,6 +38,7 @@ use self::{
     step::Step,
     timers::Timers,
 };
+pub(crate) use self::{offsets::txn_commit_error, responses::error_response as group_error};
 use super::shard::{Caller, CorruptRecord, Effects, Shard, ShardContext};
 use crate::{
     batch::Marker,
@@ -119,6 +119,7 @@ impl GroupShard {
         let group = self.groups.entry(id.clone()).or_default();
         let before = group.bytes(&id);
         let mut step = Step {
+            subject: None,
             group: &id,
             now: context.now,
             image: context.image,
@@ -208,6 +209,7 @@ impl GroupShard {
                 .leave(step, caller, request))?
             .into(),
             RequestBody::ConsumerGroupHeartbeat(request) => in_group!(request, |group, step| {
+                step.subject = caller.subject.cloned();
                 let result = group.membership.consumer_heartbeat(step, caller, request);
                 result.unwrap_or_else(Into::into).into()
             }),

@@ -114,7 +114,7 @@ pub(super) fn sync_error(error: ErrorCode) -> SyncGroupResponseData {
     }
 }
 
-pub(super) fn error_response(
+pub(crate) fn error_response(
     request: &RequestBody,
     version: i16,
     error: ErrorCode,

@@ -10,6 +10,7 @@ use super::{
     timers::{Timer, Timers},
 };
 use crate::{
+    acl::Subject,
     controller::image::MetadataImage,
     coordinator::shard::{Effects, ReplyToken, ShardRecord},
     event::Event,
@@ -28,6 +29,8 @@ pub(super) struct Step<'shard> {
     pub(super) now: Now,
     pub(super) image: &'shard MetadataImage,
     pub(super) topics_version: u64,
+    /// The sender of a ConsumerGroupHeartbeat, whose ACLs limit the matches of its regex.
+    pub(super) subject: Option<Subject>,
     pub(super) max_record_bytes: usize,
     pub(super) free_bytes: usize,
     pub(super) settings: &'shard Settings,

@@ -274,6 +274,7 @@ impl<S: Shard> Hosted<S> {
                 continue;
             }
             let caller = Caller {
+                subject: request.subject.as_deref(),
                 token,
                 version: request.version,
                 client_id: &String::from_utf8_lossy(request.client_id.as_bytes()),

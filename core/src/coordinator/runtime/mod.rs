@@ -19,6 +19,7 @@ use super::{
     shard::{Effects, ReplyToken, Shard, ShardContext, Task},
 };
 use crate::{
+    acl::Subject,
     controller::{Capability, image::Change},
     ids::{Epoch, Uuid},
     planted::PlantedSet,
@@ -46,6 +47,7 @@ pub(super) struct Request {
     pub(super) version: i16,
     pub(super) client_id: ClientId,
     pub(super) client: IpAddr,
+    pub(super) subject: Option<Arc<Subject>>,
     /// Whether the request is rejected while the ISR is below `min.insync.replicas`.
     pub(super) is_write: bool,
     pub(super) guard: Option<VerificationGuard>,

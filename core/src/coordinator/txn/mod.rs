@@ -21,6 +21,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(crate) use self::calls::{BrokerCall, PartitionErrors};
+pub(crate) use self::requests::error_response as transaction_error;
 use self::{
     calls::{Calls, Item, Outcome},
     sender::{MarkerSender, Owner},

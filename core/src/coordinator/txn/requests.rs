@@ -187,7 +187,7 @@ fn partition_results(
     response.into()
 }
 
-pub(super) fn error_response(
+pub(crate) fn error_response(
     request: &RequestBody,
     version: i16,
     error: ErrorCode,

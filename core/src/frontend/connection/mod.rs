@@ -12,11 +12,12 @@ use std::{
 use bytes::Bytes;
 
 mod memory;
+mod restrictions;
 
 use self::memory::{Pinned, PinnedMemory};
 use crate::{
     boundary::Output, config::MemoryBudget, event::Event, ids::ConnectionId, request::RequestToken,
-    storage::Frame,
+    storage::Frame, time::Instant,
 };
 
 /// How much request memory may be held.
@@ -50,6 +51,7 @@ struct InFlight {
     is_held: bool,
     bytes: usize,
     answer: Option<Option<Frame>>,
+    amendments: restrictions::Amendments,
 }
 
 #[derive(Debug)]
@@ -69,6 +71,8 @@ struct Connection {
     next_seq: u64,
     paused: bool,
     closing: bool,
+    /// Set while a quota throttles the connection.
+    muted_until: Option<Instant>,
     /// The other end is gone; what it asked nobody to confirm is still to be done.
     is_gone: bool,
 }
@@ -88,6 +92,7 @@ impl Connection {
             next_seq: 0,
             paused: false,
             closing: false,
+            muted_until: None,
             is_gone: false,
         }
     }
@@ -111,7 +116,7 @@ impl Connection {
     ) {
         let is_producing = match self.in_flight.front() {
             Some(request) => request.produce,
-            None => self.backlog.front().is_some_and(is_produce),
+            None => self.muted_until.is_none() && self.backlog.front().is_some_and(is_produce),
         };
         *total_bytes -= self.counted_bytes;
         self.counted_bytes = if is_producing { self.produce_bytes } else { 0 };
@@ -142,6 +147,7 @@ fn is_produce(frame: &Bytes) -> bool {
 pub struct Connections {
     connections: BTreeMap<ConnectionId, Connection>,
     paused: BTreeSet<ConnectionId>,
+    muted: BTreeSet<(Instant, ConnectionId)>,
     /// Those with a large answer that has not reached the socket.
     clogged: BTreeSet<ConnectionId>,
     budget: Budget,
@@ -158,6 +164,7 @@ impl Connections {
         Self {
             connections,
             paused: BTreeSet::new(),
+            muted: BTreeSet::new(),
             clogged: BTreeSet::new(),
             budget,
             total_bytes: 0,
@@ -208,6 +215,9 @@ impl Connections {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
             self.total_bytes -= gone.counted_bytes;
+            if let Some(until) = gone.muted_until {
+                self.muted.remove(&(until, connection));
+            }
         }
         self.paused.remove(&connection);
         self.clogged.remove(&connection);
@@ -227,7 +237,7 @@ impl Connections {
     pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.on_sent(connection);
         match self.connections.get_mut(&connection) {
-            Some(state) if !state.in_flight.is_empty() => {
+            Some(state) if state.frames() > 0 => {
                 state.is_gone = true;
                 state.paused = false;
                 self.paused.remove(&connection);
@@ -280,7 +290,7 @@ impl Connections {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
         let is_held_up = !is_produce(next) && self.clogged.contains(&connection);
-        if state.closing || is_held_up || !state.may_start(next) {
+        if state.closing || is_held_up || state.muted_until.is_some() || !state.may_start(next) {
             return None;
         }
         let frame = state.backlog.pop_front()?;
@@ -293,6 +303,7 @@ impl Connections {
             is_held: false,
             bytes: frame.len(),
             answer: None,
+            amendments: restrictions::Amendments::default(),
         });
         Some((RequestToken { connection, seq }, frame))
     }
@@ -342,8 +353,7 @@ impl Connections {
         }
         state.account(connection, &mut self.memory, &mut self.total_bytes);
         if state.is_gone && state.frames() == 0 {
-            self.connections.remove(&connection);
-            self.resume(outputs);
+            self.on_closed(connection, outputs);
             return false;
         }
         self.resume(outputs);

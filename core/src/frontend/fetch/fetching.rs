@@ -1,8 +1,11 @@
 //! One Fetch request under way.
 
+use std::sync::Arc;
+
 use super::{Key, NodeId, Place, READ_COMMITTED, preferred};
 use crate::{
-    frontend::{Call, Services},
+    acl::Subject,
+    frontend::{Call, Services, quotas::Quota},
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
@@ -26,6 +29,9 @@ pub(super) struct Sender {
     most_bytes: usize,
     is_read_committed: bool,
     rack: String,
+    pub(super) subject: Option<Arc<Subject>>,
+    pub(super) quota: Option<Quota>,
+    is_over_quota: bool,
 }
 
 impl Sender {
@@ -43,8 +49,17 @@ impl Sender {
             least_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
             most_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
             is_read_committed: request.isolation_level == READ_COMMITTED && request.replica_id < 0,
+            subject: None,
+            quota: None,
+            is_over_quota: false,
             rack: request.rack_id.as_str().to_owned(),
         }
+    }
+
+    pub(super) fn limit(&mut self, quota: Quota, allowance: usize) {
+        self.quota = Some(quota);
+        self.most_bytes = self.most_bytes.min(allowance);
+        self.is_over_quota = allowance == 0;
     }
 
     /// Returns the follower that asks; `None` for a consumer.
@@ -152,8 +167,12 @@ impl Fetching {
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
         let committed = self.sender.is_read_committed;
+        let slot = |key: &Key| {
+            key.authorize(services, self.sender.subject.as_deref(), self.sender.reader)?;
+            key.slot(services)
+        };
         self.places = due
-            .map(|(key, wanted)| Place::new(key.slot(services), key, wanted, committed))
+            .map(|(key, wanted)| Place::new(slot(&key), key, wanted, committed))
             .collect();
         self.is_telling = self.places.iter().any(|place| place.slot.is_err());
     }
@@ -316,7 +335,7 @@ impl Fetching {
             offset: wanted.fetch_offset,
             max_bytes: u32::try_from(left.min(partition)).unwrap_or(u32::MAX),
             // KIP-74: the first batch of the answer comes whole, however large.
-            min_one_batch: self.bytes == 0,
+            min_one_batch: self.bytes == 0 && !self.sender.is_over_quota,
             limit: 0,
             settled: 0,
         }

@@ -1,17 +1,18 @@
 //! How a Fetch names partitions: by topic name, or by topic id from version 13 (KIP-516).
 
 use crate::{
+    acl::{CLUSTER, Operation, Resource, Subject},
     frontend::{Services, TopicRef},
     ids::{Epoch, NodeId, TopicName, Uuid},
     protocol::{ErrorCode, KafkaString, KafkaUuid},
-    replication::{Partition, SlotId},
+    replication::{Partition, Reader, SlotId},
 };
 
 /// From this version topics are named by id (KIP-516).
 const TOPIC_ID_SINCE: i16 = 13;
 
 /// Says whether a version names topics by id.
-pub(super) const fn is_by_id(version: i16) -> bool {
+pub(in crate::frontend) const fn is_by_id(version: i16) -> bool {
     version >= TOPIC_ID_SINCE
 }
 
@@ -67,6 +68,31 @@ impl Key {
             topic,
             partition: name.partition,
         })
+    }
+
+    /// Runs for every read, since a session outlives the request that named the partition.
+    pub(super) fn authorize(
+        &self,
+        services: &Services<'_>,
+        subject: Option<&Subject>,
+        reader: Reader,
+    ) -> Result<(), ErrorCode> {
+        let Some(subject) = subject else {
+            return Ok(());
+        };
+        let image = services.cluster.image();
+        let (operation, resource, name) = match reader {
+            Reader::Follower(_) => (Operation::ClusterAction, Resource::Cluster, CLUSTER),
+            Reader::Consumer { .. } => (
+                Operation::Read,
+                Resource::Topic,
+                self.topic.named().name(image)?,
+            ),
+        };
+        subject
+            .may(image.acls(), operation, resource, name)
+            .then_some(())
+            .ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
     /// Finds the partition on this broker.

@@ -12,14 +12,15 @@ mod place;
 mod preferred;
 mod respond;
 
-pub(super) use self::parked::ParkedFetches;
 use self::{
     fetching::{Fetching, Progress, Room, Sender},
     key::{Key, TopicKey},
     place::Place,
 };
-use super::{Call, Frontend, Services, delete_records};
+pub(super) use self::{key::is_by_id, parked::ParkedFetches};
+use super::{Call, Frontend, RequestContext, Services, delete_records, quotas::Quota};
 use crate::{
+    controller::image::QuotaKey,
     ids::NodeId,
     log::{FetchSlice, ReadError, ReadId},
     planted::Planted,
@@ -37,6 +38,7 @@ pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
     call: Call,
+    client: &RequestContext,
     request: &FetchRequest,
 ) {
     if !(READ_UNCOMMITTED..=READ_COMMITTED).contains(&request.isolation_level) {
@@ -61,7 +63,13 @@ pub(super) fn execute(
     let may_wait = !frontend.connections.is_paused(call.token.connection);
     let wait = u64::try_from(request.max_wait_ms).unwrap_or(0) * u64::from(may_wait);
     let deadline = now.plus_millis(wait);
-    let sender = Sender::new(call, request);
+    let mut sender = Sender::new(call, request);
+    sender.subject.clone_from(&client.subject);
+    if sender.follower().is_none()
+        && let Some(quota) = Quota::of(services.cluster.image(), client, QuotaKey::FETCH)
+    {
+        sender.limit(quota, frontend.buckets.fetch_allowance(quota, now));
+    }
     let mut fetching = Fetching::new(call, sender, context, deadline, wait == 0);
     let id = frontend.fetches.new_id();
     fetching.start_over(services, &frontend.fetches.sessions);
@@ -69,7 +77,7 @@ pub(super) fn execute(
 }
 
 fn session_request(call: Call, request: &FetchRequest) -> SessionRequest<Key, FetchPartition> {
-    let by_topic_id = key::is_by_id(call.version);
+    let by_topic_id = is_by_id(call.version);
     let mut wanted = Vec::new();
     for topic in request.topics.iter() {
         let name = TopicKey::new(&topic.topic, &topic.topic_id, by_topic_id);
@@ -100,7 +108,12 @@ fn session_request(call: Call, request: &FetchRequest) -> SessionRequest<Key, Fe
     }
 }
 
-fn refuse(frontend: &mut Frontend, services: &mut Services<'_>, call: Call, code: ErrorCode) {
+pub(super) fn refuse(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    code: ErrorCode,
+) {
     let response = FetchResponse {
         error_code: code,
         ..FetchResponse::default()

@@ -51,6 +51,10 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         session_id: answer.session_id,
         ..FetchResponse::default()
     };
+    if let Some(quota) = sender.quota {
+        let bytes = places.iter().map(|place| place.bytes).sum();
+        response.throttle_time_ms = frontend.throttle(call, quota, bytes, now);
+    }
     if call.version >= LEADER_SINCE {
         let leaders = name_leaders(services, &mut places);
         // A follower knows brokers from the metadata; endpoints are for clients.

@@ -17,7 +17,7 @@ pub(in crate::frontend) struct Refusal {
 }
 
 impl Refusal {
-    pub(super) const fn code(code: ErrorCode) -> Self {
+    pub(in crate::frontend) const fn code(code: ErrorCode) -> Self {
         Self {
             code,
             message: None,
@@ -26,7 +26,7 @@ impl Refusal {
         }
     }
 
-    pub(super) fn into_response(self, index: i32) -> ProducePartitionResponse {
+    pub(in crate::frontend) fn into_response(self, index: i32) -> ProducePartitionResponse {
         let record = |rejected: RejectedRecord| RecordError {
             batch_index: rejected.batch_index,
             message: Some(KafkaString::from(rejected.reason.to_string())),

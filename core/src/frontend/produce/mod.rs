@@ -119,7 +119,8 @@ fn advance(
         None
     } else if appending.request.acks == 0 {
         // There is no response to carry an error, so the connection is closed, as in Kafka.
-        if appending.has_failed {
+        let amendments = frontend.connections.amendments(call.token);
+        if appending.has_failed || amendments.is_some_and(|it| it.filter.is_some()) {
             let reason = "a Produce with acks=0 failed".to_owned();
             return frontend.close(services.outputs, call.token, reason);
         }

@@ -12,6 +12,7 @@ use regex_automata::{nfa::thompson, util::syntax};
 
 use super::automaton::{Automaton, MAX_STEPS};
 use crate::{
+    acl::{Operation, Resource},
     coordinator::group::{
         Id,
         counts::Counts,
@@ -128,8 +129,8 @@ struct Entry {
     /// After a load, compiled on first use.
     matcher: Option<Matcher>,
     topics: BTreeSet<Id>,
-    /// The topics version that `topics` reflects.
-    version: Option<u64>,
+    /// The topics version and ACL fingerprint that `topics` reflects.
+    version: Option<(u64, u64)>,
 }
 
 impl Entry {
@@ -201,9 +202,9 @@ impl Regexes {
         }
     }
 
-    /// Matches `regex` again if topics were created or deleted. Returns whether the result changed.
+    /// Matches `regex` again if topics or ACLs changed. Returns whether the result changed.
     pub(super) fn refresh(&mut self, step: &mut Step<'_>, regex: &str) -> bool {
-        let version = Some(step.topics_version);
+        let version = Some((step.topics_version, step.image.acls().fingerprint()));
         let Some(entry) = self
             .entries
             .get_mut(regex)
@@ -221,6 +222,14 @@ impl Regexes {
             matcher
                 .as_ref()
                 .is_some_and(|matcher| matcher.0.matches(name))
+                && step.subject.as_ref().is_none_or(|subject| {
+                    subject.may(
+                        step.image.acls(),
+                        Operation::Describe,
+                        Resource::Topic,
+                        name,
+                    )
+                })
         });
         let resolved = ResolvedRegex {
             topics: matching.map(Id::from).collect(),

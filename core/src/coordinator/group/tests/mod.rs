@@ -163,6 +163,7 @@ impl World {
         let token = ReplyToken(self.tokens);
         self.held.insert(token, version);
         let caller = Caller {
+            subject: None,
             token,
             version,
             client_id: "app",

@@ -1,0 +1,147 @@
+//! Access control lists, evaluated as by Kafka's `StandardAuthorizer`.
+//!
+//! This module decides whether a principal may perform one operation on one resource. `frontend::authorize` knows which
+//! operations each API needs.
+
+mod filter;
+mod set;
+mod subject;
+#[cfg(test)]
+mod tests;
+
+use std::borrow::Cow;
+
+pub(crate) use self::{
+    filter::AclFilter,
+    set::Acls,
+    subject::{Authorizer, Subject},
+};
+use crate::protocol::ErrorCode;
+
+/// The name of the only cluster resource.
+pub(crate) const CLUSTER: &str = "kafka-cluster";
+/// As a literal resource name or a host, matches all.
+const WILDCARD: &str = "*";
+
+// Kafka's pattern types.
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+// Kafka's permission types.
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+// Kafka's highest codes. ACLs for delegation tokens and two-phase commit are stored, although no API checks them.
+const RESOURCE_TYPE_MAX: i8 = 7;
+const OPERATION_MAX: i8 = 15;
+
+/// An operation, with Kafka's code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Operation {
+    All = 2,
+    Read = 3,
+    Write = 4,
+    Create = 5,
+    Delete = 6,
+    Alter = 7,
+    Describe = 8,
+    ClusterAction = 9,
+    DescribeConfigs = 10,
+    AlterConfigs = 11,
+    IdempotentWrite = 12,
+}
+
+impl Operation {
+    const CONCRETE: [Self; 10] = [
+        Self::Read,
+        Self::Write,
+        Self::Create,
+        Self::Delete,
+        Self::Alter,
+        Self::Describe,
+        Self::ClusterAction,
+        Self::DescribeConfigs,
+        Self::AlterConfigs,
+        Self::IdempotentWrite,
+    ];
+
+    const fn implied_by(self) -> &'static [Self] {
+        match self {
+            Self::Describe => &[Self::Read, Self::Write, Self::Delete, Self::Alter],
+            Self::DescribeConfigs => &[Self::AlterConfigs],
+            _ => &[],
+        }
+    }
+}
+
+/// A resource type, with Kafka's code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resource {
+    Topic = 2,
+    Group = 3,
+    Cluster = 4,
+    TransactionalId = 5,
+}
+
+impl Resource {
+    pub(crate) const fn error(self) -> ErrorCode {
+        match self {
+            Self::Topic => ErrorCode::TopicAuthorizationFailed,
+            Self::Group => ErrorCode::GroupAuthorizationFailed,
+            Self::Cluster => ErrorCode::ClusterAuthorizationFailed,
+            Self::TransactionalId => ErrorCode::TransactionalIdAuthorizationFailed,
+        }
+    }
+}
+
+/// One ACL, with Kafka's codes. [`Acls`] relies on the field order, and borrows the strings of its search keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Acl<'a> {
+    pub(crate) resource_type: i8,
+    pub(crate) pattern_type: i8,
+    pub(crate) name: Cow<'a, str>,
+    pub(crate) principal: Cow<'a, str>,
+    pub(crate) host: Cow<'a, str>,
+    pub(crate) operation: i8,
+    pub(crate) permission_type: i8,
+}
+
+impl Acl<'_> {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        let checks = [
+            (
+                self.resource_type != Resource::Cluster as i8 || self.name == CLUSTER,
+                "The cluster resource must be named kafka-cluster.",
+            ),
+            (!self.name.is_empty(), "The resource name is empty."),
+            (
+                (Resource::Topic as i8..=RESOURCE_TYPE_MAX).contains(&self.resource_type),
+                "Invalid resource type.",
+            ),
+            (
+                matches!(self.pattern_type, LITERAL | PREFIXED),
+                "The pattern type must be LITERAL or PREFIXED.",
+            ),
+            (
+                (Operation::All as i8..=OPERATION_MAX).contains(&self.operation),
+                "Invalid operation.",
+            ),
+            (
+                matches!(self.permission_type, DENY | ALLOW),
+                "The permission type must be ALLOW or DENY.",
+            ),
+            (
+                self.principal.contains(':'),
+                "A principal has the form TYPE:NAME, such as User:alice.",
+            ),
+        ];
+        checks
+            .into_iter()
+            .try_for_each(|(holds, message)| holds.then_some(()).ok_or(message))
+    }
+
+    /// Only an ALLOW extends to implied operations.
+    fn covers(&self, operation: Operation) -> bool {
+        let is_named = |operation: &Operation| *operation as i8 == self.operation;
+        [operation, Operation::All].iter().any(is_named)
+            || (self.permission_type == ALLOW && operation.implied_by().iter().any(is_named))
+    }
+}

@@ -1,0 +1,166 @@
+use rand_chacha::{
+    ChaCha8Rng,
+    rand_core::{Rng, SeedableRng},
+};
+
+use super::*;
+use crate::{config::StaticConfig, forwarding::Principal};
+
+fn subject(name: &str, host: &str, allow_if_no_acl: bool, is_loaded: bool) -> Option<Subject> {
+    let settings = [
+        (
+            "authorizer.class.name",
+            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        ),
+        ("super.users", "User:admin; User:CN=node,O=x ;"),
+        (
+            "allow.everyone.if.no.acl.found",
+            &allow_if_no_acl.to_string(),
+        ),
+    ];
+    let config =
+        StaticConfig::new(settings.map(|(name, value)| (name.to_owned(), value.to_owned())))
+            .unwrap();
+    let principal = Principal {
+        name: name.to_owned(),
+        ..Principal::anonymous()
+    };
+    Authorizer::of(&config)
+        .unwrap()
+        .subject(&principal, host.parse().unwrap(), is_loaded)
+}
+
+fn writes(rules: &[(i8, i8, &'static str, &'static str)]) -> Acls {
+    let mut acls = Acls::default();
+    for &(permission_type, pattern_type, name, host) in rules {
+        acls.set(
+            Acl {
+                resource_type: 2,
+                pattern_type,
+                name: name.into(),
+                principal: "User:a".into(),
+                host: host.into(),
+                operation: 4,
+                permission_type,
+            },
+            true,
+        );
+    }
+    acls
+}
+
+#[test]
+fn only_super_users_pass_before_the_metadata_is_loaded() {
+    assert!(subject("CN=node,O=x", "::1", false, false).is_none());
+    let early = subject("a", "::1", true, false).unwrap();
+    for acls in [writes(&[]), writes(&[(ALLOW, LITERAL, "*", "*")])] {
+        assert!(!early.may(&acls, Operation::Write, Resource::Topic, "t"));
+    }
+}
+
+#[test]
+fn hosts_are_compared_as_addresses() {
+    for (rule, peer, expected) in [
+        ("0:0:0:0:0:0:0:1", "::1", true),
+        ("10.0.0.1", "::ffff:10.0.0.1", true),
+        ("10.0.0.1", "10.0.0.10", false),
+        ("localhost", "127.0.0.1", false),
+    ] {
+        let subject = subject("a", peer, false, true).unwrap();
+        assert_eq!(
+            subject.may(
+                &writes(&[(ALLOW, LITERAL, "t", rule)]),
+                Operation::Write,
+                Resource::Topic,
+                "t"
+            ),
+            expected,
+            "{rule}"
+        );
+    }
+}
+
+#[test]
+fn some_topic_is_writable_unless_a_deny_covers_every_allow() {
+    let subject = subject("a", "::1", false, true).unwrap();
+    for (allow, deny, expected) in [
+        ((PREFIXED, "ab"), (LITERAL, "ab"), true),
+        ((PREFIXED, "ab"), (PREFIXED, "a"), false),
+        ((LITERAL, "ab"), (LITERAL, "*"), false),
+        ((LITERAL, "*"), (PREFIXED, "a"), true),
+        ((LITERAL, "a"), (PREFIXED, "ab"), true),
+    ] {
+        let acls = writes(&[(ALLOW, allow.0, allow.1, "*"), (DENY, deny.0, deny.1, "*")]);
+        assert_eq!(
+            subject.may_any(&acls, Operation::Write, Resource::Topic),
+            expected,
+            "{allow:?} {deny:?}"
+        );
+    }
+}
+
+#[test]
+fn indexed_decisions_equal_a_scan_of_all_acls() {
+    let names = [
+        "*", "*a", "a", "aa", "ab", "abc", "abd", "ac", "b", "é", "è", "éa",
+    ];
+    let subjects = [false, true].map(|open| (open, subject("a", "10.0.0.1", open, true).unwrap()));
+    let mut outcomes = [0; 2];
+    for seed in 0..200 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let mut below = |count: usize| rng.next_u32() as usize % count;
+        let mut acls = Acls::default();
+        for _ in 0..below(40) {
+            let acl = Acl {
+                resource_type: [2, 3, 3, 5][below(4)],
+                pattern_type: [LITERAL, PREFIXED][below(2)],
+                name: names[below(names.len())].into(),
+                principal: ["User:a", "User:ab", "User:*", "Group:*"][below(4)].into(),
+                host: ["*", "10.0.0.1", "10.0.0.2"][below(3)].into(),
+                operation: 2 + below(11) as i8,
+                permission_type: [ALLOW, ALLOW, DENY][below(3)],
+            };
+            acls.set(acl, true);
+        }
+        let (open, subject) = &subjects[below(2)];
+        for name in names {
+            let filter = AclFilter {
+                resource_type: 3,
+                pattern_type: 2,
+                name: Some(name),
+                principal: None,
+                host: None,
+                operation: 1,
+                permission_type: 1,
+            };
+            let found: Vec<_> = acls
+                .all()
+                .iter()
+                .filter(|acl| filter.matches(acl))
+                .collect();
+            let has = |permission, codes: &[i8]| {
+                found.iter().any(|acl| {
+                    acl.permission_type == permission
+                        && codes.contains(&acl.operation)
+                        && acl.host != "10.0.0.2"
+                        && ["User:a", "User:*"].contains(&&*acl.principal)
+                })
+            };
+            for operation in Operation::CONCRETE {
+                let code = operation as i8;
+                let is_allowed = has(ALLOW, &[2, code])
+                    || (code == 8 && has(ALLOW, &[3, 4, 6, 7]))
+                    || (code == 10 && has(ALLOW, &[11]));
+                let expected =
+                    (is_allowed && !has(DENY, &[2, code])) || (*open && found.is_empty());
+                assert_eq!(
+                    subject.may(&acls, operation, Resource::Group, name),
+                    expected,
+                    "seed {seed}: {operation:?} {name}"
+                );
+                outcomes[usize::from(expected)] += 1;
+            }
+        }
+    }
+    assert!(outcomes.iter().all(|count| *count > 1000), "{outcomes:?}");
+}

@@ -1,0 +1,91 @@
+//! Authorizes every request from a connection or an envelope before its handler runs.
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `rules` | the permissions that each API needs; removes denied entries from the request |
+//! | `rejections` | the error response for a request, or for its removed entries |
+//! | `responses` | hides resources that the client may not describe, and adds the removed entries |
+//!
+//! Three handlers also check [`RequestContext::subject`], because their requests do not name all their topics: Fetch,
+//! DescribeTopicPartitions, and ConsumerGroupHeartbeat with a regex.
+
+mod check;
+mod rejections;
+mod responses;
+mod rules;
+
+use std::sync::Arc;
+
+pub(super) use self::responses::ResponseFilter;
+use self::{check::Check, rejections::rejection};
+use super::{Call, Frontend, RequestContext, Services, fetch, opening::is_unconfirmed};
+use crate::{
+    boundary::Output,
+    protocol::{Listener, RequestBody, ResponseBody},
+};
+
+/// Without a response, closing the connection is the only way to report the error.
+const UNCONFIRMED_DENIED: &str = "a Produce with acks=0 was denied";
+
+impl Frontend {
+    /// Executes the permitted part of a request.
+    pub(super) fn authorize(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        mut context: RequestContext,
+        mut body: RequestBody,
+    ) {
+        let listener = self.kind(call.token.connection);
+        // A broker listener serves only after the broker has replayed its own registration.
+        let is_loaded = listener == Listener::Broker || services.cluster.has_caught_up();
+        let subject = self
+            .authorizer
+            .as_ref()
+            .and_then(|authorizer| authorizer.subject(&context.principal, call.client, is_loaded));
+        context.subject = subject.map(Arc::new);
+        if let Some(subject) = &context.subject {
+            let mut check = Check::new(subject, services.cluster, call.version, listener);
+            let outcome = check.request(&mut body);
+            services
+                .outputs
+                .extend(check.event(body.api()).map(Output::Event));
+            if let Some(filter) = ResponseFilter::new(check, body.api())
+                && let Some(amendments) = self.connections.amendments(call.token)
+            {
+                amendments.filter = Some(Box::new(filter));
+            }
+            if let Err(error) = outcome {
+                return match body {
+                    RequestBody::Fetch(_) => fetch::refuse(self, services, call, error),
+                    _ if is_unconfirmed(&body) => {
+                        self.close(services.outputs, call.token, UNCONFIRMED_DENIED.to_owned())
+                    }
+                    _ => self.answer(services, call, rejection(body, call.version, error)),
+                };
+            }
+        }
+        match listener {
+            Listener::Broker => self.open_then_execute(services, call, context, body),
+            Listener::Controller => self.execute(services, call, &context, body),
+        }
+    }
+
+    /// Applies ACLs and the throttle time to a handler's response.
+    pub(super) fn amend(
+        &mut self,
+        services: &Services<'_>,
+        call: Call,
+        mut response: ResponseBody,
+    ) -> ResponseBody {
+        if let Some(amendments) = self.connections.amendments(call.token) {
+            if let Some(filter) = amendments.filter.take() {
+                filter.apply(services.cluster.image(), &mut response);
+            }
+            if let ResponseBody::Produce(response) = &mut response {
+                response.throttle_time_ms = amendments.throttle_ms;
+            }
+        }
+        response
+    }
+}
