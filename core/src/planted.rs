@@ -127,6 +127,9 @@ planted! {
     B119 "load-stops-at-watermark" "A coordinator loads its partition only up to the high watermark.",
     B140 "loaded-member-immortal" "A loaded member of a classic group gets no session timer.",
     B141 "silence-means-revoked" "A heartbeat that omits the owned partitions counts as owning none.",
+    B07 "removed-follower-remembered" "A leader keeps a removed replica's progress, and trusts it when the replica is added again.",
+    B120 "reassignment-ends-early" "A reassignment removes the old replicas before the new ones are in the ISR.",
+    B121 "removed-replica-stays-flushed" "The flushed offset of a removed replica survives, and is applied to its successor.",
 }
 
 /// The bugs switched on in one broker.

@@ -50,6 +50,7 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
         AnyRequest::Voters(VoterRequest::Remove(_)) => return (ApiKey::RemoveRaftVoter, 0),
         AnyRequest::Voters(VoterRequest::Update(_)) => return (ApiKey::UpdateRaftVoter, 0),
 
+        AnyRequest::Placement(request) => return request.api(),
         AnyRequest::AllocateProducerIds(_) => {
             return (ApiKey::AllocateProducerIds, ALLOCATE_PRODUCER_IDS);
         }
@@ -83,6 +84,7 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
         AnyRequest::Voters(VoterRequest::Remove(request)) => write(version, request),
         AnyRequest::Voters(VoterRequest::Update(request)) => write(version, request),
 
+        AnyRequest::Placement(request) => request.encode(),
         AnyRequest::AllocateProducerIds(request) => write(version, request),
         AnyRequest::CreateAcls(request) => write(version, request),
         AnyRequest::DeleteAcls(request) => write(version, request),
@@ -122,6 +124,7 @@ pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, Resp
             decode_body::<UpdateRaftVoterRequestData>(version, body).map(AnyReply::response)
         }
 
+        AnyRequest::Placement(request) => request.decode_response(body),
         AnyRequest::AllocateProducerIds(_) => {
             decode_body::<AllocateProducerIdsRequestData>(version, body).map(AnyReply::response)
         }

@@ -11,7 +11,7 @@ use crate::{
         AnyRequest, Capability, Ticket,
         features::{FEATURES, VoterFeatures, highest_common_levels},
         image::MetadataImage,
-        records::{METADATA_VERSION, METADATA_VERSION_MAX, Record},
+        records::{BalancingV1, METADATA_VERSION, METADATA_VERSION_MAX, Record},
     },
     event::Event,
     ids::Uuid,
@@ -117,6 +117,7 @@ impl Cluster {
         if self.raft.awaits_bootstrap() && voters.values().all(Option::is_some) {
             let mut records = highest_common_levels(&MetadataImage::new(), voters);
             records.append(&mut self.features.bootstrap_records);
+            enable_balancer(&mut records);
             let mut context = raft_context(self.planted, now, storage);
             match encode(&records) {
                 Ok(records) => self.raft.bootstrap(&mut context, records),
@@ -176,4 +177,21 @@ impl Cluster {
 
 fn is_outdated(image: &MetadataImage) -> bool {
     (1..METADATA_VERSION_MAX).contains(&image.feature_level(METADATA_VERSION))
+}
+
+/// Turns automatic balancing on in a new cluster whose first records enable it. An upgraded cluster opts in.
+fn enable_balancer(records: &mut Vec<Record>) {
+    let goals = Record::from(BalancingV1 {
+        is_automatic: true,
+        ..BalancingV1::default()
+    });
+    let enables = |record: &Record| match record {
+        Record::FeatureLevel(it) => {
+            it.name == METADATA_VERSION && it.level >= goals.metadata_version()
+        }
+        _ => false,
+    };
+    if records.iter().any(enables) {
+        records.push(goals);
+    }
 }

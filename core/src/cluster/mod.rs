@@ -16,6 +16,7 @@ mod quorum;
 mod quorum_wire;
 mod registration;
 mod request;
+mod throttles;
 mod voter_probe;
 mod voters;
 mod watch;

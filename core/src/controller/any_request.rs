@@ -21,6 +21,7 @@ use crate::protocol::{
 pub(crate) enum AnyRequest {
     Public(ControllerRequest),
     Voters(super::VoterRequest),
+    Placement(super::PlacementRequest),
     AllocateProducerIds(AllocateProducerIdsRequestData),
     CreateAcls(CreateAclsRequestData),
     DeleteAcls(DeleteAclsRequestData),
@@ -76,6 +77,7 @@ impl AnyRequest {
             Self::AlterClientQuotas(request) => {
                 AnyReply::response(client_quotas::reject_alter(request, error, message))
             }
+            Self::Placement(request) => request.rejected(error, message),
             Self::ReplaceConfigs(request) => {
                 let results = request.resources.iter().map(|resource| {
                     AlterConfigsResourceResponse::default()

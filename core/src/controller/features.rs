@@ -94,6 +94,8 @@ pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeature
 pub(crate) enum Capability {
     /// ACL and client quota records.
     AccessControl,
+    /// Replica sets that change, and the balancer's records.
+    Reassignment,
     /// Producer id blocks and producer snapshots.
     ProducerIds,
     /// Voter sets after the first, on which earlier releases may exit.
@@ -116,6 +118,7 @@ impl Capability {
         match self {
             Self::VoterChanges => ("voter changes", METADATA_VERSION, 3),
             Self::AccessControl => ("ACLs and client quotas", METADATA_VERSION, 3),
+            Self::Reassignment => ("reassignments", METADATA_VERSION, 3),
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),

@@ -8,12 +8,14 @@
 //! It knows no storage and no election: it hands out records to append and is told offsets.
 
 mod any_request;
+mod balancer;
 mod batch_size;
 pub mod decide;
 pub(crate) mod features;
 pub mod image;
 mod machine;
 pub mod messages;
+mod placement_request;
 pub mod records;
 pub(crate) mod refusal;
 mod request;
@@ -23,6 +25,7 @@ mod voter_request;
 pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
     features::Capability,
+    placement_request::PlacementRequest,
     voter_request::VoterRequest,
 };
 pub use self::{

@@ -50,6 +50,9 @@ const fn is_forwardable(api: ApiKey) -> bool {
             | ApiKey::AddRaftVoter
             | ApiKey::RemoveRaftVoter
             | ApiKey::CreatePartitions
+            | ApiKey::AlterPartitionReassignments
+            | ApiKey::ListPartitionReassignments
+            | ApiKey::UnregisterBroker
             | ApiKey::IncrementalAlterConfigs
             | ApiKey::AlterConfigs
             | ApiKey::UpdateFeatures
@@ -174,6 +177,9 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
             body.entries.iter().any(|it| it.error_code == code)
         }
         ResponseBody::CreatePartitions(body) => body.results.iter().any(|it| it.error_code == code),
+        ResponseBody::AlterPartitionReassignments(body) => body.error_code == code,
+        ResponseBody::ListPartitionReassignments(body) => body.error_code == code,
+        ResponseBody::UnregisterBroker(body) => body.error_code == code,
         ResponseBody::IncrementalAlterConfigs(body) => {
             body.responses.iter().any(|it| it.error_code == code)
         }

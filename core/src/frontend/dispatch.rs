@@ -7,7 +7,7 @@ use super::{
     verification,
 };
 use crate::{
-    controller::{AnyRequest, ControllerRequest, VoterRequest},
+    controller::{AnyRequest, ControllerRequest, PlacementRequest, VoterRequest},
     protocol::RequestBody,
 };
 
@@ -147,10 +147,14 @@ impl Frontend {
             RequestBody::IncrementalAlterConfigs(request) => {
                 to_controller!(ControllerRequest::AlterConfigs(request))
             }
-            RequestBody::AlterPartitionReassignments(_)
-            | RequestBody::ListPartitionReassignments(_)
-            | RequestBody::UnregisterBroker(_) => {
-                self.close(services.outputs, call.token, "not implemented".to_owned());
+            RequestBody::AlterPartitionReassignments(request) => {
+                to_controller!(AnyRequest::Placement(PlacementRequest::Alter(request)))
+            }
+            RequestBody::ListPartitionReassignments(request) => {
+                to_controller!(AnyRequest::Placement(PlacementRequest::List(request)))
+            }
+            RequestBody::UnregisterBroker(request) => {
+                to_controller!(AnyRequest::Placement(PlacementRequest::Unregister(request)))
             }
             RequestBody::ElectLeaders(request) => {
                 to_controller!(ControllerRequest::ElectLeaders(request))

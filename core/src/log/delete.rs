@@ -278,7 +278,9 @@ impl Log {
             self.submit(cx.storage, FileOp::Close { file }, Pending::Ignored);
         }
         let mut ops = Vec::new();
-        if let Some(dir) = deletion.folder.clone() {
+        if let Some(dir) = deletion.folder.clone()
+            && dir.name().ends_with("-delete")
+        {
             ops.push(FileOp::RemoveDir { dir });
         }
         for base in &deletion.segments {
@@ -311,6 +313,14 @@ impl Log {
     ///
     /// The host removes folders of this form that it finds at start.
     pub fn delete(&mut self, cx: &mut LogContext<'_>) {
+        let id = self.topic_id.unwrap_or(Uuid::ZERO);
+        let name = folder_name(&self.partition, id, "delete");
+        let to = self.dir.parent().join(&name);
+        self.unlink_to(cx, to);
+    }
+
+    /// Closes the log and renames its directory, which is removed later only if its new name ends in `-delete`.
+    pub(crate) fn unlink_to(&mut self, cx: &mut LogContext<'_>, to: FilePath) {
         if matches!(self.state, State::Deleting | State::Deleted) {
             return;
         }
@@ -333,9 +343,6 @@ impl Log {
         if let State::Opening(recovery) = state {
             files.extend(recovery.metadata_file);
         }
-        let id = self.topic_id.unwrap_or(Uuid::ZERO);
-        let name = folder_name(&self.partition, id, "delete");
-        let to = self.dir.parent().join(&name);
         let id = self.new_job();
         let deletion = Deletion {
             stage: Stage::Rename,

@@ -21,6 +21,7 @@
 //! is not UTF-8, tags in any order, and a known tag whose size is not that of its content.
 
 mod api;
+pub mod balancing;
 mod call;
 mod canonical;
 mod client;

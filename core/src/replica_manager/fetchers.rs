@@ -42,7 +42,12 @@ impl ReplicaManager {
             let (leader, request) = self.fetchers.poll(now, |slot| {
                 let partition = self.partitions.get(slot);
                 partition.map_or(Readiness::Later, |partition| {
-                    partition.readiness(now, planted)
+                    match partition.readiness(now, planted) {
+                        Readiness::Fetch(_) if self.throttle.pauses(env, slot, partition) => {
+                            Readiness::Later
+                        }
+                        readiness => readiness,
+                    }
                 })
             })?;
             let (id, call) = match request {
@@ -98,6 +103,9 @@ impl ReplicaManager {
                         .with(&mut env.io, delivery.slot, |partition, log, effects| {
                             partition.on_fetched(log, &delivery.sent, &delivery.answer, effects);
                         });
+                    if let Some(partition) = self.partitions.get(delivery.slot) {
+                        self.throttle.on_fetched(env, partition, &delivery);
+                    }
                 }
             }
             LeaderCall::ListOffsets(number) => {

@@ -7,6 +7,7 @@ mod event;
 mod fetchers;
 mod log_manager;
 mod reconcile;
+mod throttling;
 
 use std::collections::VecDeque;
 
@@ -65,6 +66,7 @@ pub(crate) struct ReplicaManager {
     partitions: Partitions,
     logs: LogManager,
     fetchers: Fetchers,
+    throttle: throttling::FetchThrottle,
     isr_proposals: IsrProposals,
 }
 
@@ -74,6 +76,7 @@ impl ReplicaManager {
             node_id,
             partitions: Partitions::new(FLUSHER).within(memory),
             logs: LogManager::new(root),
+            throttle: throttling::FetchThrottle::NEW,
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),
         }
@@ -146,6 +149,9 @@ impl ReplicaManager {
     }
 
     pub(crate) fn on_timeout(&mut self, env: &mut Env<'_>) {
+        for slot in self.throttle.resumed(env.io.now.instant) {
+            self.fetchers.wake(slot);
+        }
         self.partitions.on_timeout(&mut env.io);
     }
 
@@ -159,6 +165,7 @@ impl ReplicaManager {
             self.partitions.deadline(),
             self.logs.deadline(),
             self.fetchers.deadline(),
+            self.throttle.deadline(),
             self.isr_proposals.deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -300,6 +307,7 @@ impl ReplicaManager {
     /// Drops all pending work for a partition that is gone.
     fn forget(&mut self, slot: SlotId) {
         self.logs.forget(slot);
+        self.throttle.forget(slot);
         self.fetchers.unfollow(slot);
         self.isr_proposals.withdraw(slot);
     }

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use super::{Env, Provenance, ReplicaManager};
+use super::{Env, Provenance, ReplicaManager, random_id};
 use crate::{
     controller::image::{
         Change, ConfigResource, MetadataImage, NO_LEADER, PartitionImage, ResourceKind,
     },
     event::Event,
     ids::{NodeId, TopicName, TopicPartition, Uuid},
+    log::folder_name,
     planted::Planted,
     replication::{
         Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition, ReplicationConfig, SlotId,
     },
+    storage::FilePath,
 };
 
 impl ReplicaManager {
@@ -59,11 +61,7 @@ impl ReplicaManager {
         // Configs first: an ISR is judged by the settings that came with it.
         self.apply_config(env, &ConfigResource::all_brokers());
         for (topic_id, partition_id) in all_partitions(image) {
-            if self.slot_of(topic_id, partition_id).is_some() {
-                self.reassign(env, topic_id, partition_id);
-            } else {
-                self.add_partition(env, topic_id, partition_id, Provenance::Created);
-            }
+            self.reassign(env, topic_id, partition_id);
         }
     }
 
@@ -124,7 +122,11 @@ impl ReplicaManager {
         let Some((name, partition)) = find(cluster.image(), topic_id, partition_id) else {
             return;
         };
-        if !partition.replicas.contains(&self.node_id) {
+        let log = (topic_id, partition_id);
+        let is_assigned = partition.replicas.contains(&self.node_id);
+        // A replica that was reassigned while this broker was down is added only to be removed.
+        let is_left_over = provenance != Provenance::Created && self.logs.has_flushed(log);
+        if !(is_assigned || is_left_over) || self.slot_of(topic_id, partition_id).is_some() {
             return;
         }
         let Some((hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
@@ -147,9 +149,30 @@ impl ReplicaManager {
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
         });
-        if needs_recovery {
+        if !is_assigned {
+            self.remove_replica(env, slot, "delete");
+        } else if needs_recovery {
             self.logs.open_later(slot);
         }
+    }
+
+    /// Removes an idle replica, and adds an empty one if the partition is assigned here afterwards. Returns the directory's new
+    /// path, whose id is random because an earlier removal of the partition may still await deletion.
+    pub(super) fn remove_replica(
+        &mut self,
+        env: &mut Env<'_>,
+        slot: SlotId,
+        suffix: &str,
+    ) -> FilePath {
+        self.forget(slot);
+        let partition = self.partitions.get(slot).expect("the replica exists");
+        let to = self
+            .logs
+            .root()
+            .join(&folder_name(partition.name(), random_id(env.rng), suffix));
+        let log = (partition.topic_id(), partition.name().partition);
+        self.logs.begin_removal(env, slot, log, to.clone());
+        to
     }
 
     fn remove_topic(&mut self, env: &mut Env<'_>, topic: &TopicName, topic_id: Uuid) {
@@ -169,8 +192,11 @@ impl ReplicaManager {
             return;
         };
         let Some(slot) = self.partitions.slot(name.topic.as_str(), partition_id) else {
-            return;
+            return self.add_partition(env, topic_id, partition_id, Provenance::Created);
         };
+        if self.logs.is_removing((topic_id, partition_id)) {
+            return;
+        }
         let assignment = assignment(partition, self.node_id);
         let leads = self
             .partitions
@@ -180,6 +206,9 @@ impl ReplicaManager {
             });
         if leads == Some(false) {
             self.isr_proposals.withdraw(slot);
+        }
+        if !partition.replicas.contains(&self.node_id) {
+            self.remove_replica(env, slot, "delete");
         }
     }
 
@@ -281,7 +310,9 @@ fn assignment(partition: &PartitionImage, local: NodeId) -> LeaderAssignment {
     LeaderAssignment {
         epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
-        leader: (partition.leader != NO_LEADER).then_some(partition.leader),
+        // A removed replica follows no leader.
+        leader: (partition.leader != NO_LEADER && partition.replicas.contains(&local))
+            .then_some(partition.leader),
         local,
         replicas: partition.replicas.clone(),
         adding: partition.adding_replicas.len(),

@@ -22,6 +22,7 @@ mod isr;
 mod known_brokers;
 mod leadership;
 mod new_partition;
+mod outcome;
 mod partition;
 mod partitions;
 mod payload;
@@ -29,6 +30,7 @@ mod progress;
 mod read_replica;
 mod settings;
 mod slot;
+mod throttle;
 pub mod wire;
 
 #[cfg(test)]
@@ -52,14 +54,16 @@ pub use isr::{IsrAnswer, IsrMember, IsrProposal, ProposalId};
 pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
+pub use outcome::Outcome;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRefusal, FlushRule, Partition, PartitionDuty, PartitionState,
 };
-pub use partitions::{Context, Outcome, Partitions};
+pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};
 pub use settings::TopicSettings;
 pub use slot::SlotId;
+pub(crate) use throttle::{RateLimit, Throttle};
 
 pub use crate::event::PayloadFault;
 use crate::ids::Uuid;

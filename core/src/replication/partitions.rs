@@ -6,18 +6,17 @@ use std::{
 };
 
 use super::{
-    AckToken, Acknowledged, Acks, AppendFailure, AppendRefusal, Effects, FetchRefusal,
-    FollowerFetch, ForeignFolder, KnownBroker, KnownBrokers, NewPartition, Partition,
-    PartitionDuty, PartitionState, ReplicationConfig, SlotId, partition::tail_caches::TailCaches,
+    AckToken, Acks, AppendRefusal, Effects, FetchRefusal, FollowerFetch, KnownBroker, KnownBrokers,
+    NewPartition, Outcome, Partition, PartitionDuty, PartitionState, ReplicationConfig, SlotId,
+    partition::tail_caches::TailCaches,
 };
 use crate::{
     batch::Batch,
     config::MemoryBudget,
-    event::Event,
-    ids::{NodeId, Offset, TopicName, TopicPartition, Uuid},
+    ids::{NodeId, TopicName, TopicPartition, Uuid},
     log::{
-        FetchSlice, FlushMark, FoundOffset, Log, LogContext, LogEvent, LookupOutcome, LookupTarget,
-        ReadError, ReadId, ReadOutcome, ReadRequest,
+        FlushMark, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId, ReadOutcome,
+        ReadRequest,
     },
     logdir::Flusher,
     planted::{Planted, PlantedSet},
@@ -34,35 +33,6 @@ pub struct Context<'a> {
     pub storage: &'a mut StorageQueue,
     /// Switched-on historical bugs.
     pub planted: PlantedSet,
-}
-
-/// Something that a request waits for.
-#[derive(Debug)]
-pub enum Outcome {
-    /// An append was acknowledged, or failed.
-    Acknowledged(AckToken, Result<Acknowledged, AppendFailure>),
-    /// A read that had to go to the disk is done.
-    Read(ReadId, Result<FetchSlice, ReadError>),
-    /// A look-up that had to go to the disk is done.
-    Lookup(ReadId, Result<Option<FoundOffset>, ReadError>),
-    /// A log is open, or will never be.
-    Opened(SlotId),
-    /// A high watermark moved.
-    Moved(SlotId),
-    /// Somebody else leads now, or the log is gone: requests that wait for more of it are to be looked at.
-    Changed(SlotId),
-    /// A log has written all that a clean stop needs.
-    Closed(SlotId),
-    /// Retention no longer keeps what lies below an offset.
-    RetentionDue(SlotId, Offset),
-    /// A deleted log's folder name is durably free.
-    Unlinked(TopicPartition),
-    /// A partition is gone again: its folder is another's.
-    Foreign(SlotId, ForeignFolder),
-    /// A sync failed: the log directory must be given up.
-    SyncFailed(FilePath, StorageFault),
-    /// Something to tell.
-    Told(Event),
 }
 
 #[derive(Debug)]
@@ -165,6 +135,24 @@ impl Partitions {
                 partition.delete(log, effects)
             });
         }
+    }
+
+    /// Deletes one replica and returns its name.
+    pub(crate) fn remove(
+        &mut self,
+        context: &mut Context<'_>,
+        slot: SlotId,
+        to: FilePath,
+    ) -> Option<TopicPartition> {
+        let name = self.get(slot)?.name().clone();
+        let slots = &mut self.topics.get_mut(&name.topic)?.slots;
+        slots
+            .get_mut(usize::try_from(name.partition).ok()?)?
+            .take_if(|listed| *listed == slot)?;
+        self.with(context, slot, |partition, log, effects| {
+            partition.remove(log, to, effects)
+        });
+        Some(name)
     }
 
     /// Starts to open a partition's log; returns whether a request must wait for it.

@@ -18,6 +18,7 @@ use seedlog_core::{
 };
 
 use super::{
+    balance,
     bootstrap::{Bootstrap, CommandError, Session, block_on, unexpected},
     features,
     output::{complain, escaped},
@@ -34,6 +35,14 @@ pub(super) enum ClusterCommand {
     #[command(after_help = "Example:
   seedlog cluster status --bootstrap-server 127.0.0.1:9092,127.0.0.1:9093")]
     Status(StatusArgs),
+    /// Spread replicas and leaders evenly over the brokers
+    ///
+    /// The controller moves as few replicas as it can, throttled and rack-aware. Interrupting the command does not stop the moves.
+    Rebalance(balance::RebalanceArgs),
+    /// Move all replicas off a broker, so that it can be stopped for good
+    ///
+    /// Works for a dead broker too, if its partitions have leaders. Interrupting the command does not stop the moves.
+    Decommission(balance::DecommissionArgs),
     /// Show the supported and finalized feature levels of each live broker
     Features(StatusArgs),
     /// Finalize a rolling upgrade: raise every feature to its highest supported level
@@ -53,6 +62,8 @@ pub(super) struct StatusArgs {
 pub(super) fn run(command: &ClusterCommand) -> ExitCode {
     let result = match command {
         ClusterCommand::Status(args) => block_on(status(args)),
+        ClusterCommand::Rebalance(args) => block_on(balance::rebalance(args)),
+        ClusterCommand::Decommission(args) => block_on(balance::decommission(args)),
         ClusterCommand::Features(args) => block_on(features::show(&args.bootstrap)),
         ClusterCommand::Upgrade(args) => block_on(features::upgrade(args)),
     };

@@ -32,6 +32,7 @@ impl<'a> ExtendedSession<'a> {
             || matches!(
                 request,
                 AdminRequest::CommitOffsets { .. }
+                    | AdminRequest::Balance(_)
                     | AdminRequest::UpdateFeatures {
                         validate_only: false,
                         ..

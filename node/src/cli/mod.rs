@@ -6,6 +6,7 @@ use clap::{Parser, Subcommand};
 
 use crate::config::split_host_port;
 
+mod balance;
 mod bootstrap;
 mod cluster;
 mod consume;

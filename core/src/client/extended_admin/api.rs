@@ -5,7 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     client::{CallId, RequestError},
     ids::{NodeId, Offset, TopicPartition},
-    protocol::{ErrorCode, VersionRange},
+    protocol::{
+        ErrorCode, VersionRange,
+        balancing::{BalanceCommand, BalanceReport},
+    },
 };
 
 /// An operation on groups or feature levels.
@@ -36,6 +39,8 @@ pub enum AdminRequest {
         /// The group id.
         group: String,
     },
+    /// Sends a command to the controller's balancer.
+    Balance(BalanceCommand),
     /// Fetches the feature levels from every live broker.
     DescribeFeatures,
     /// Raises finalized feature levels.
@@ -59,6 +64,8 @@ pub enum AdminResponse {
     Offsets(BTreeMap<TopicPartition, Offset>),
     /// For `CommitOffsets`: the error code of each partition.
     Committed(BTreeMap<TopicPartition, ErrorCode>),
+    /// For `Balance`.
+    Balance(BalanceReport),
     /// For `DescribeFeatures`.
     Features(BTreeMap<NodeId, BrokerFeatures>),
     /// For `DeleteGroup` and `UpdateFeatures`.

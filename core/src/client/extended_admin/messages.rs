@@ -12,9 +12,12 @@ use crate::{
     },
     ids::NodeId,
     protocol::{
-        ErrorCode, VersionRange, consumer,
+        ErrorCode, VersionRange,
+        balancing::BalanceReport,
+        consumer,
         messages::{
-            ApiVersionsRequestData, ApiVersionsResponseData, ConsumerGroupDescribeRequestData,
+            AlterPartitionReassignmentsRequestData, ApiVersionsRequestData,
+            ApiVersionsResponseData, ConsumerGroupDescribeRequestData,
             ConsumerGroupDescribeResponseData, DeleteGroupsRequestData, DescribeGroupsRequestData,
             DescribeGroupsResponseData, ListGroupsRequestData, ListGroupsResponseData,
             OffsetCommitRequestData, OffsetFetchRequestData, UpdateFeaturesRequestData,
@@ -55,6 +58,9 @@ impl Call {
             AdminRequest::DeleteGroup { group } => network.request(now, peer, tag, |_| {
                 DeleteGroupsRequestData::default().with_groups_names(vec![wire(group)])
             }),
+            AdminRequest::Balance(command) => {
+                network.request(now, peer, tag, |_| command.to_request())
+            }
             AdminRequest::DescribeFeatures => {
                 network.request(now, peer, tag, |_| negotiate::request())
             }
@@ -132,6 +138,7 @@ impl Call {
                 )?;
                 AdminResponse::Done
             }
+            AdminRequest::Balance(_) => balance(now, network, response)?,
             AdminRequest::DescribeFeatures => features(
                 broker,
                 &network.read::<ApiVersionsRequestData>(now, response)?,
@@ -146,6 +153,20 @@ impl Call {
             }
         }))
     }
+}
+
+fn balance(
+    now: Instant,
+    network: &mut Network<Tag>,
+    response: Option<&Response>,
+) -> Result<AdminResponse, ApiError> {
+    let response = network.read::<AlterPartitionReassignmentsRequestData>(now, response)?;
+    check(response.error_code, response.error_message.as_ref())?;
+    let report = BalanceReport::from_response(&response).ok_or_else(|| ApiError {
+        code: ErrorCode::UnsupportedVersion,
+        message: Some("this cluster has no Seedlog balancer".to_owned()),
+    })?;
+    Ok(AdminResponse::Balance(report))
 }
 
 fn groups(response: &ListGroupsResponseData) -> Result<AdminResponse, ApiError> {

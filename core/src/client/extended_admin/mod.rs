@@ -192,7 +192,7 @@ impl Call {
                     self.targets.extend(network.cluster.brokers.keys());
                 }
             }
-            AdminRequest::UpdateFeatures { .. } => {
+            AdminRequest::Balance(_) | AdminRequest::UpdateFeatures { .. } => {
                 // Any broker forwards it to the controller.
                 let brokers = network.cluster.brokers.keys();
                 let turn = usize::try_from(self.failures).unwrap_or_default();

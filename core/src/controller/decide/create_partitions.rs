@@ -109,11 +109,12 @@ fn add_partitions(
     let factor = topic
         .partitions()
         .first()
-        .map_or(0, |partition| partition.replicas.len());
+        .map_or(0, |partition| partition.target_replicas().len());
     let first = topic.partition_count();
     let numbers = first..first.saturating_add(additional);
     match &request.assignments {
         Some(assignments) => numbers
+            .clone()
             .zip(assignments)
             .map(|(number, assignment)| {
                 let replicas = check_assignment(image, &assignment.broker_ids, Some(factor))?;
@@ -125,6 +126,7 @@ fn add_partitions(
                     ApiError::new(ErrorCode::InvalidReplicaAssignment, message)
                 })
             })
+            .chain(image.mark_manual(topic.id(), numbers).into_iter().map(Ok))
             .collect(),
         None => {
             let mut placer = Placer::new(image, rng);

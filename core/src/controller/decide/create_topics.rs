@@ -204,6 +204,9 @@ impl Creation<'_> {
             self.records.push(record.into());
         }
         self.records.extend(partitions);
+        let manual = topic.assignments.iter().map(|it| it.partition_index);
+        self.records
+            .extend(self.image.mark_manual(topic_id, manual));
         Ok(result)
     }
 

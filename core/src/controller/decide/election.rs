@@ -73,7 +73,7 @@ impl<'image> Proposal<'image> {
             restarted_uncleanly: None,
             election,
             last_resort: None,
-            min_isr: rules.min_isr,
+            min_isr: rules.min_isr.min(partition.replication_factor()),
             may_lead,
         }
     }

@@ -21,11 +21,14 @@ mod election;
 mod partitions;
 mod placement;
 mod producer_ids;
+mod reassignments;
 mod registration;
 mod replace_configs;
+mod replica_set;
 mod sweep;
 mod topic_name;
 mod topic_rules;
+mod unregister;
 mod update_features;
 
 pub use self::{
@@ -46,6 +49,12 @@ pub use self::{
 pub(crate) use self::{
     auto_create::creatable,
     topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+};
+
+pub(super) use self::{
+    reassignments::{alter_reassignments, list_reassignments},
+    replica_set::{complete_reassignments, start_move},
+    unregister::unregister_broker,
 };
 
 pub(crate) use self::{config_target::ConfigTarget, replace_configs::legacy_result};

@@ -30,6 +30,11 @@ pub(super) fn check_assignment(
                 "The manual partition assignment includes broker {broker}, but no such broker is registered."
             ));
         }
+        if image.is_draining(NodeId(broker)) {
+            return refuse(format!(
+                "The manual partition assignment includes broker {broker}, which is being decommissioned."
+            ));
+        }
         if previous == Some(broker) {
             return refuse(format!(
                 "The manual partition assignment includes the broker {broker} more than once."

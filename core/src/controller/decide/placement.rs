@@ -73,6 +73,7 @@ impl Placer {
             .brokers()
             .values()
             .filter(|broker| broker.fenced || !broker.in_controlled_shutdown)
+            .filter(|broker| !image.is_draining(broker.id))
         {
             let at = racks
                 .iter()

@@ -11,7 +11,7 @@ use crate::{
 /// The rules of one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TopicRules {
-    /// The least in-sync set that commits records: `min.insync.replicas`, but never more than there are replicas.
+    /// `min.insync.replicas`, which each partition's replication factor caps.
     pub(super) min_isr: usize,
     /// `unclean.leader.election.enable`.
     pub(super) unclean: bool,
@@ -60,13 +60,9 @@ impl<'image> RuleReader<'image> {
             self.defaults.with_overrides(overrides).ok()
         };
         let config = own.as_ref().unwrap_or(&self.defaults);
-        let replicas = topic
-            .partitions()
-            .first()
-            .map_or(0, |first| first.replicas.len());
         let asked = usize::try_from(config.min_insync_replicas).unwrap_or(1);
         TopicRules {
-            min_isr: asked.min(replicas),
+            min_isr: asked,
             unclean: config.unclean_leader_election_enable
                 || self.context.planted.has(Planted::B20),
         }

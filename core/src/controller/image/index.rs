@@ -22,10 +22,15 @@ pub(super) struct PartitionIndex {
     eligible: ByBroker,
     /// The partitions that another replica leads than the preferred one.
     led_elsewhere: BTreeSet<Key>,
+    /// The partitions with a reassignment in progress.
+    pub(super) reassigning: BTreeSet<Key>,
 }
 
 impl PartitionIndex {
     pub(super) fn add(&mut self, key: Key, partition: &PartitionImage) {
+        if partition.is_reassigning() {
+            self.reassigning.insert(key);
+        }
         for broker in in_sync_entries(partition) {
             self.in_sync.entry(broker).or_default().insert(key);
         }
@@ -38,6 +43,7 @@ impl PartitionIndex {
     }
 
     pub(super) fn remove(&mut self, key: Key, partition: &PartitionImage) {
+        self.reassigning.remove(&key);
         for broker in in_sync_entries(partition) {
             forget(&mut self.in_sync, broker, key);
         }

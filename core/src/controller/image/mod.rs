@@ -6,6 +6,7 @@
 //! log, from a snapshot, or from both.
 
 mod access;
+mod balancing;
 mod cluster;
 mod configs;
 mod index;
@@ -16,6 +17,7 @@ mod topics;
 use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) use self::access::QuotaKey;
+pub(crate) use self::balancing::without;
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},
@@ -155,6 +157,7 @@ pub struct MetadataImage {
     voters: Vec<VoterV1>,
     brokers: Brokers,
     topics: Topics,
+    balancing: balancing::Balancing,
     configs: Configs,
     access: access::Access,
     group_configs: BTreeMap<String, OverrideMap>,
@@ -219,6 +222,8 @@ impl MetadataImage {
                 })
             }
             Record::PartitionChange(record) => self.replay_partition_change(record),
+            Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
+            Record::Balancing(record) => Ok(self.balancing.set_goals(record)),
             Record::RemoveTopic(record) => self.replay_remove_topic(record.topic_id),
             Record::Config(record) => self.replay_config(record),
             Record::GroupConfig(record) => {
@@ -329,6 +334,7 @@ impl MetadataImage {
             .ok_or(ReplayError::NoTopic { topic_id })?;
         self.configs
             .forget(&ConfigResource::topic(topic.name().as_str()));
+        self.balancing.forget(topic_id);
         Ok(Change::TopicRemoved(topic))
     }
 

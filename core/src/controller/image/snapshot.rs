@@ -78,6 +78,7 @@ impl MetadataImage {
                 emit(partition.to_record(topic.id(), number).into());
             }
         }
+        self.balancing.for_each_record(emit);
         self.for_each_config(emit);
         let next_producer_id = self.next_producer_id;
         if next_producer_id > 0 {

@@ -6,6 +6,7 @@ use super::work::WorkQueue;
 use crate::{
     controller::{
         AnyReply,
+        balancer::Balancer,
         batch_size::{BatchSize, split},
         image::{Change, MetadataImage, ReplayError},
         records::{NoOpV1, Record},
@@ -28,6 +29,7 @@ pub(super) struct Leading {
     pub(super) log_end: Offset,
     pub(super) sessions: Sessions,
     pub(super) work: WorkQueue,
+    pub(super) balancer: Balancer,
     /// What this turn has decided and not handed out yet; the records before [`Self::log_end`].
     open: Vec<Record>,
     open_size: BatchSize,
@@ -49,6 +51,7 @@ impl Leading {
     ) -> Self {
         Self {
             epoch,
+            balancer: Balancer::new(&speculative),
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
             begins_at: log_end,
@@ -71,6 +74,7 @@ impl Leading {
         outputs: &mut VecDeque<ControllerOutput>,
     ) {
         for record in &records {
+            self.balancer.observe(&self.speculative, record);
             let replayed = self.speculative.replay(record);
             assert!(
                 replayed.is_ok(),

@@ -19,6 +19,7 @@
 
 mod brokers;
 mod leading;
+mod placement;
 mod work;
 
 use std::collections::VecDeque;
@@ -221,6 +222,7 @@ impl Controller {
         let mut decision = match request {
             AnyRequest::Voters(_) => unreachable!("the quorum leader decides on voters"),
             AnyRequest::Public(request) => return self.handle(now, ticket, request),
+            AnyRequest::Placement(ref data) => return self.handle_placement(now, ticket, data),
             AnyRequest::AllocateProducerIds(ref data) => {
                 allocate_producer_ids(image, data).map(AnyReply::response)
             }
@@ -267,7 +269,11 @@ impl Controller {
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let leading = self.leading.as_ref()?;
-        let deadlines = [leading.sessions.deadline(), leading.work.deadline()];
+        let deadlines = [
+            leading.sessions.deadline(),
+            leading.work.deadline(),
+            leading.balancer.deadline(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 

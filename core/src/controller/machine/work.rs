@@ -187,6 +187,7 @@ impl Controller {
             };
             budget = budget.saturating_sub(spent.max(1));
         }
+        self.balance(now);
         if let Some(leading) = &mut self.leading {
             leading.work.since = now;
             leading.hand_out(&mut self.outputs);

@@ -6,12 +6,14 @@
 //! `metadata.version` has been raised to the level that brings it, and a build refuses a level above its own.
 
 mod access;
+mod balancing;
 mod cluster;
 mod codec;
 mod topics;
 
 pub use self::{
     access::{AclV1, ClientQuotaV1},
+    balancing::{BalancingV1, ManualAssignmentV1},
     cluster::{
         BrokerRegistrationChangeV1, ClusterIdV1, ConfigV1, EndpointV1, FeatureLevelV1,
         FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1, UnregisterBrokerV1,
@@ -174,6 +176,10 @@ records! {
     ProducerIds(ProducerIdsV1) = 14 v 1 level 2,
     /// A group config is set or removed.
     GroupConfig(GroupConfigV1) = 15 v 1 level 2,
+    /// Partitions are taken from the balancer, or returned to it.
+    ManualAssignment(ManualAssignmentV1) = 16 v 1 level 3,
+    /// The balancer's goals.
+    Balancing(BalancingV1) = 17 v 1 level 3,
     /// An ACL is created or deleted.
     Acl(AclV1) = 29 v 1 level 3,
     /// A client quota is set or removed.

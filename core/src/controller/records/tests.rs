@@ -14,7 +14,28 @@ fn endpoint() -> EndpointV1 {
 }
 
 fn samples() -> Vec<Record> {
-    [cluster_samples(), topic_samples(), access_samples()].concat()
+    [
+        cluster_samples(),
+        topic_samples(),
+        balancing_samples(),
+        access_samples(),
+    ]
+    .concat()
+}
+
+fn balancing_samples() -> Vec<Record> {
+    let manual = ManualAssignmentV1 {
+        topic_id: Uuid([0xaa; 16]),
+        partitions: vec![2],
+        is_manual: true,
+    };
+    let goals = BalancingV1 {
+        is_automatic: true,
+        is_rebalancing: false,
+        joining: vec![NodeId(4)],
+        draining: vec![NodeId(5)],
+    };
+    vec![manual.into(), goals.into()]
 }
 
 fn access_samples() -> Vec<Record> {

@@ -9,7 +9,8 @@ use crate::{
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
-        FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, Reader, SlotId,
+        FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, RateLimit, Reader,
+        SlotId, Throttle,
     },
     storage::Part,
     time::Instant,
@@ -115,6 +116,8 @@ pub(super) struct Fetching {
     is_telling: bool,
     /// Whether the disk was waited for in this round.
     pub(super) has_waited: bool,
+    /// The rate limit of the read at the cursor.
+    pub(super) limit: Option<RateLimit>,
 }
 
 impl Fetching {
@@ -138,6 +141,7 @@ impl Fetching {
             memory: 0,
             is_telling: false,
             has_waited: false,
+            limit: None,
         }
     }
 
@@ -196,7 +200,13 @@ impl Fetching {
     }
 
     /// Goes on to the next place.
-    pub(super) const fn next_place(&mut self) {
+    pub(super) fn next_place(&mut self, now: Instant, throttle: &mut Throttle) {
+        if let Some(limit) = self.limit.take() {
+            let bytes = self.places[self.cursor].bytes;
+            throttle.charge(now, limit, bytes);
+            // Waiting for `min_bytes` would read and charge them again.
+            self.is_telling |= bytes > 0;
+        }
         self.cursor += 1;
     }
 
@@ -207,6 +217,7 @@ impl Fetching {
         id: ReadId,
         listener: Option<&str>,
         room: Room,
+        throttle: &mut Throttle,
     ) -> Progress {
         let at = self.cursor;
         let Ok(slot) = self.places[at].slot else {
@@ -226,6 +237,9 @@ impl Fetching {
             settled,
             ..self.read_request(at, id)
         };
+        if !self.admit_read(services, throttle, at, &mut request) {
+            return Progress::Done;
+        }
         let (partitions, mut context) = services.partitions();
         let must_queue = !room.for_disk_read
             && partitions

@@ -11,6 +11,7 @@ mod parked;
 mod place;
 mod preferred;
 mod respond;
+mod throttling;
 
 use self::{
     fetching::{Fetching, Progress, Room, Sender},
@@ -136,8 +137,9 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
             response_bytes: frontend.connections.fetch_allowance(),
             for_disk_read: frontend.fetches.disk_reads.has_room(),
         };
-        match fetching.read_place(services, read, listener.as_deref(), room) {
-            Progress::Done => fetching.next_place(),
+        let throttle = &mut frontend.fetches.throttle;
+        match fetching.read_place(services, read, listener.as_deref(), room, throttle) {
+            Progress::Done => fetching.next_place(services.now.instant, throttle),
             Progress::Reading => return frontend.fetches.read(id, read, fetching),
             Progress::NoMemory => return frontend.fetches.enqueue(id, fetching),
         }
@@ -171,7 +173,7 @@ pub(super) fn on_read(
     if let Some((id, mut fetching)) = frontend.fetches.take_reader(read) {
         fetching.fill(services, result);
         fetching.has_waited = true;
-        fetching.next_place();
+        fetching.next_place(services.now.instant, &mut frontend.fetches.throttle);
         advance(frontend, services, id, fetching);
     }
     while let Some((id, mut fetching)) = frontend.fetches.take_admitted() {

@@ -7,7 +7,7 @@ use crate::{
     ids::ConnectionId,
     log::ReadId,
     protocol::FetchPartition,
-    replication::{FetchSessions, SlotId},
+    replication::{FetchSessions, SlotId, Throttle},
     time::Instant,
 };
 
@@ -20,6 +20,7 @@ pub(in crate::frontend) struct ParkedFetches {
     by_slot: BTreeMap<SlotId, BTreeSet<u64>>,
     by_session: BTreeMap<i32, u64>,
     pub(super) disk_reads: DiskReads,
+    pub(super) throttle: Throttle,
     deadlines: BTreeSet<(Instant, u64)>,
     next: u64,
     next_read: u64,
@@ -36,6 +37,7 @@ impl ParkedFetches {
             by_session: BTreeMap::new(),
             disk_reads: DiskReads::new(read_bytes_max),
             deadlines: BTreeSet::new(),
+            throttle: Throttle::NEW,
             next: 0,
             next_read: 0,
         }

@@ -192,6 +192,7 @@ impl LogManager {
             let partition = partitions.get(slot);
             if let Some(partition) =
                 partition.filter(|partition| partition.state() == PartitionState::Open)
+                && !self.is_removing((partition.topic_id(), partition.name().partition))
             {
                 let synced = partition.synced_mark();
                 self.synced_marks

@@ -10,6 +10,7 @@ mod housekeeping;
 mod leftovers;
 mod loading;
 mod opener;
+mod removals;
 mod shutdown;
 mod stale_names;
 
@@ -56,6 +57,7 @@ pub(crate) struct LogManager {
     housekeeping: Option<Housekeeping>,
     cleaner: Option<CleanerSchedule>,
     opener: Opener,
+    removals: removals::Removals,
     cuts: PendingCuts,
     new_starts: AwaitedCheckpoint,
     new_watermarks: AwaitedCheckpoint,
@@ -77,6 +79,7 @@ impl LogManager {
             housekeeping: None,
             cleaner: None,
             opener: Opener::default(),
+            removals: removals::Removals::default(),
             cuts: PendingCuts::default(),
             new_starts: AwaitedCheckpoint::default(),
             new_watermarks: AwaitedCheckpoint::default(),
@@ -210,10 +213,11 @@ impl LogManager {
 
     /// Truncates logs whose checkpoints are at or below the truncation offset.
     pub(super) fn truncate_logs(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> bool {
+        let mut busy = false;
         for log in self.synced_marks.take_lowered() {
+            busy |= self.finish_removal(env, partitions, log);
             self.cuts.mark_lowered(log);
         }
-        let mut busy = false;
         while self.phase.may_truncate()
             && let Some(slot) = self.cuts.pop_due()
         {
@@ -231,6 +235,7 @@ impl LogManager {
             self.stale_names.add(name);
         }
         self.synced_marks.forget(topic_id);
+        self.removals.on_topic_deleted(topic_id);
     }
 
     pub(super) fn on_unlinked(&mut self, name: &TopicPartition) {

@@ -5,6 +5,7 @@ mod compacting;
 mod duty;
 mod following;
 mod leading;
+mod removal;
 pub(super) mod tail_caches;
 mod view;
 mod watermark;
@@ -268,7 +269,7 @@ impl Partition {
                 effects.duties.push(PartitionDuty::Open);
             }
         } else if let Role::Leading(leadership) = &mut self.role {
-            leadership.on_metadata(&self.assignment);
+            removal::update_followers(leadership, &self.assignment, log.planted);
         }
         self.hand_over(log.now.instant, effects);
         self.settle(log, effects);

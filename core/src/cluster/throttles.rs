@@ -1,0 +1,67 @@
+//! Which rate limit applies to a replica that is catching up.
+
+use super::Cluster;
+use crate::{
+    ids::NodeId,
+    replication::{Partition, RateLimit},
+};
+
+const BALANCER_RATE: &str = "seedlog.balance.throttled.rate";
+
+impl Cluster {
+    /// Returns the limit on replicating a local partition to `follower`, which is this broker on the follower's side.
+    pub(crate) fn replication_limit(
+        &self,
+        local: &Partition,
+        follower: NodeId,
+    ) -> Option<RateLimit> {
+        if local.assignment().isr.contains(&follower) {
+            return None;
+        }
+        let (rate, replicas) = if follower == self.node_id {
+            (
+                "follower.replication.throttled.rate",
+                "follower.replication.throttled.replicas",
+            )
+        } else {
+            (
+                "leader.replication.throttled.rate",
+                "leader.replication.throttled.replicas",
+            )
+        };
+        let limit = |name: &str, is_balancer: bool| {
+            let bytes_per_second = self
+                .layers()
+                .broker_number(name)
+                .filter(|rate| *rate < i64::MAX)?;
+            Some(RateLimit {
+                bytes_per_second,
+                is_balancer,
+            })
+        };
+        let (image, name) = (self.image(), local.name());
+        if let Some(listed) = image.topic_configs(name.topic.as_str()).get(replicas)
+            && let Some(limit) = limit(rate, false)
+            && lists(listed, name.partition, self.node_id)
+        {
+            return Some(limit);
+        }
+        let key = (local.topic_id(), name.partition);
+        let partition = image.partition_at(key)?;
+        if !partition.adding_replicas.contains(&follower) || !image.is_balancer_move(key, partition)
+        {
+            return None;
+        }
+        limit(BALANCER_RATE, true)
+    }
+}
+
+fn lists(replicas: &str, partition: i32, broker: NodeId) -> bool {
+    replicas
+        .split(',')
+        .map(str::trim)
+        .any(|entry| match entry.split_once(':') {
+            Some((index, id)) => index.parse() == Ok(partition) && id.parse() == Ok(broker.0),
+            None => entry == "*",
+        })
+}

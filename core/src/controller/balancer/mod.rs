@@ -1,0 +1,299 @@
+//! The active controller's balancer: completes reassignments, and starts the moves of rebalances and decommissions.
+//!
+//! Only the goals are in the metadata log. A plan is derived from the image, so a new controller continues by planning again.
+//! The balancer runs after metadata changes and has no timer while it has nothing to do.
+
+mod commands;
+mod layout;
+mod plan;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::plan::Plan;
+use super::{
+    Capability,
+    decide::{
+        DecisionContext, SLICE_PARTITIONS_MAX, complete_reassignments, start_move,
+        unregister_broker,
+    },
+    image::{BrokerImage, MetadataImage, NO_LEADER, PartitionImage, without},
+    records::{BalancingV1, Record},
+};
+use crate::{
+    ids::{NodeId, TopicPartition, Uuid},
+    time::Instant,
+};
+
+const AUTO_ENABLE: &str = "seedlog.balance.auto.enable";
+const MOVES_PER_BROKER: &str = "seedlog.balance.max.moves.per.broker";
+
+/// Metadata changes within this time share one step.
+const STEP_DELAY_MS: u64 = 100;
+/// How long a drained broker stays fenced before it is unregistered, so that it can finish its shutdown.
+const UNREGISTER_DELAY_MS: u64 = 5_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Balancer {
+    /// Reassignments that may have become ready to complete.
+    changed: BTreeSet<(Uuid, i32)>,
+    /// Brokers that registered for the first time in this turn.
+    registered: Vec<NodeId>,
+    /// `None` once the goals have changed.
+    plan: Option<Plan>,
+    /// Whether the image changed in a way that may give a step something to do.
+    is_dirty: bool,
+    step_at: Option<Instant>,
+    complete_at: Option<Instant>,
+    unregister_at: BTreeMap<NodeId, Instant>,
+}
+
+impl Balancer {
+    pub(super) fn new(image: &MetadataImage) -> Self {
+        Self {
+            changed: image.reassignments().map(|(key, _)| key).collect(),
+            is_dirty: true,
+            ..Self::default()
+        }
+    }
+
+    /// Notes a record that is about to be replayed into `image`.
+    pub(super) fn observe(&mut self, image: &MetadataImage, record: &Record) {
+        let goals = image.balancing();
+        match record {
+            Record::PartitionChange(change) => {
+                let key = (change.topic_id, change.partition_id);
+                let is_reassigning = image
+                    .partition_at(key)
+                    .is_some_and(PartitionImage::is_reassigning);
+                if is_reassigning || change.replicas.is_some() {
+                    self.changed.insert(key);
+                }
+                // A drained broker may stay registered for long, and then no partition concerns the balancer.
+                self.is_dirty |= !self.is_done(goals);
+                return;
+            }
+            Record::RegisterBroker(broker) => {
+                let is_new = image.broker(broker.broker_id).is_none();
+                if is_new && image.partition_count() > 0 && image.supports(Capability::Reassignment)
+                {
+                    self.registered.push(broker.broker_id);
+                }
+            }
+            // The min ISR changed, or an ISR member is fit again.
+            Record::ClearElr(_) | Record::BrokerRegistrationChange(_) => self
+                .changed
+                .extend(image.reassignments().map(|(key, _)| key)),
+            Record::Balancing(_) | Record::ManualAssignment(_) => self.plan = None,
+            _ => {}
+        }
+        self.is_dirty = true;
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.complete_at.into_iter().chain(self.next_step()).min()
+    }
+
+    fn next_step(&self) -> Option<Instant> {
+        self.unregister_at
+            .values()
+            .copied()
+            .chain(self.step_at)
+            .min()
+    }
+
+    fn is_done(&self, goals: &BalancingV1) -> bool {
+        let drained = self.plan.as_ref().map_or(0, |plan| plan.drained.len());
+        !goals.is_rebalancing && drained == goals.draining.len()
+    }
+
+    /// Returns the records that belong in the same batch as this turn's decisions.
+    pub(super) fn follow_up(
+        &mut self,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+    ) -> Vec<Record> {
+        let mut records = Vec::new();
+        if !self.changed.is_empty() {
+            let keys = std::iter::from_fn(|| self.changed.pop_first());
+            records = complete_reassignments(image, context, keys.take(SLICE_PARTITIONS_MAX));
+        }
+        if !self.registered.is_empty() {
+            let mut goals = image.balancing().clone();
+            goals.joining = without(&goals.joining, &self.registered);
+            goals.joining.append(&mut self.registered);
+            records.push(goals.into());
+        }
+        records
+    }
+
+    /// Sets the timers at the end of a turn.
+    pub(super) fn schedule(&mut self, now: Instant, image: &MetadataImage) {
+        let goals = image.balancing();
+        let has_goal =
+            goals.is_rebalancing || !goals.joining.is_empty() || !goals.draining.is_empty();
+        if std::mem::take(&mut self.is_dirty) && has_goal && self.step_at.is_none() {
+            self.step_at = Some(now.plus_millis(STEP_DELAY_MS));
+        }
+        self.complete_at = (!self.changed.is_empty()).then_some(now);
+    }
+
+    /// Takes the next step towards the goals, if one is due.
+    pub(super) fn step(
+        &mut self,
+        now: Instant,
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+    ) -> Vec<Record> {
+        if self.next_step().is_none_or(|at| at > now) {
+            return Vec::new();
+        }
+        self.step_at = None;
+        let mut goals = image.balancing().clone();
+        goals.joining.retain(|id| image.broker(*id).is_some());
+        if goals.joining.iter().any(|id| is_active(image, *id)) && is_automatic(image, context) {
+            begin_rebalance(image, &mut goals);
+            return vec![goals.into()];
+        }
+        let mut records = self.start_moves(image, context);
+        let is_moving = || {
+            moves_in_progress(image)
+                .any(|(_, partition)| awaited_broker(image, partition).is_none())
+        };
+        if records.is_empty() && !self.is_done(&goals) && (self.plan.is_none() || !is_moving()) {
+            let plan = Plan::new(image, &goals, false);
+            if goals.is_rebalancing
+                && plan.moves.is_empty()
+                && moves_in_progress(image).next().is_none()
+            {
+                goals.is_rebalancing = false;
+                // Brokers that are down were left out of the plan.
+                goals.joining = image
+                    .brokers()
+                    .keys()
+                    .copied()
+                    .filter(|id| !is_active(image, *id))
+                    .collect();
+            }
+            self.plan = Some(plan);
+            records = self.start_moves(image, context);
+        }
+        for broker in self.retired(now, image) {
+            records.extend(unregister_broker(image, context, broker).unwrap_or_default());
+            goals.draining.retain(|id| *id != broker);
+        }
+        if goals != *image.balancing() {
+            records.push(goals.into());
+        }
+        records
+    }
+
+    /// Starts the planned moves whose destinations are up and have a free slot.
+    fn start_moves(&mut self, image: &MetadataImage, context: &DecisionContext<'_>) -> Vec<Record> {
+        let mut records = Vec::new();
+        let Some(plan) = &mut self.plan else {
+            return records;
+        };
+        let slots = context
+            .layers(image)
+            .broker_number(MOVES_PER_BROKER)
+            .unwrap_or(1);
+        let mut incoming: BTreeMap<NodeId, i64> = BTreeMap::new();
+        for (_, partition) in moves_in_progress(image).filter(|(_, it)| it.leader != NO_LEADER) {
+            for broker in without(&partition.incoming_replicas(), &partition.isr) {
+                *incoming.entry(broker).or_default() += 1;
+            }
+        }
+        plan.moves.retain(|planned| {
+            let added = || planned.to.iter().filter(|id| !planned.from.contains(id));
+            let is_busy = |id: &NodeId| {
+                incoming.get(id).is_some_and(|count| *count >= slots) || !is_active(image, *id)
+            };
+            if records.len() >= SLICE_PARTITIONS_MAX || added().any(is_busy) {
+                return true;
+            }
+            let Some(partition) = image
+                .partition_at(planned.key)
+                .filter(|it| it.target_replicas() == planned.from)
+            else {
+                return false;
+            };
+            if partition.leader == NO_LEADER {
+                return true;
+            }
+            for broker in added() {
+                *incoming.entry(*broker).or_default() += 1;
+            }
+            records.extend(start_move(image, context, planned.key, &planned.to));
+            false
+        });
+        records
+    }
+
+    /// Returns the drained brokers that have stopped. A voter stays registered: it would exit if it were only partitioned.
+    fn retired(&mut self, now: Instant, image: &MetadataImage) -> Vec<NodeId> {
+        let timers = std::mem::take(&mut self.unregister_at);
+        let mut retired = Vec::new();
+        for &id in self.plan.iter().flat_map(|plan| &plan.drained) {
+            let at = match image.broker(id) {
+                None => now,
+                Some(broker)
+                    if broker.fenced && image.voters().iter().all(|voter| voter.node_id != id) =>
+                {
+                    timers
+                        .get(&id)
+                        .copied()
+                        .unwrap_or_else(|| now.plus_millis(UNREGISTER_DELAY_MS))
+                }
+                Some(_) => continue,
+            };
+            if at <= now {
+                retired.push(id);
+            } else {
+                self.unregister_at.insert(id, at);
+            }
+        }
+        retired
+    }
+}
+
+fn begin_rebalance(image: &MetadataImage, goals: &mut BalancingV1) {
+    goals.is_rebalancing = true;
+    goals.joining.retain(|id| !is_active(image, *id));
+}
+
+fn moves_in_progress(
+    image: &MetadataImage,
+) -> impl Iterator<Item = ((Uuid, i32), &PartitionImage)> {
+    image
+        .reassignments()
+        .filter(|(key, partition)| image.is_balancer_move(*key, partition))
+}
+
+/// Returns a broker that is down and may block a reassignment.
+fn awaited_broker(image: &MetadataImage, partition: &PartitionImage) -> Option<NodeId> {
+    let mut awaited = without(&partition.incoming_replicas(), &partition.isr);
+    if awaited.is_empty() || partition.leader == NO_LEADER {
+        awaited.clone_from(&partition.replicas);
+    }
+    awaited.into_iter().find(|id| !is_active(image, *id))
+}
+
+fn is_active(image: &MetadataImage, broker: NodeId) -> bool {
+    image.broker(broker).is_some_and(BrokerImage::is_active)
+}
+
+fn is_automatic(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
+    match context.layers(image).broker_value(AUTO_ENABLE).text {
+        Some(text) => text == "true",
+        None => image.balancing().is_automatic,
+    }
+}
+
+fn name(image: &MetadataImage, (topic_id, partition): (Uuid, i32)) -> TopicPartition {
+    let topic = image
+        .topic_by_id(topic_id)
+        .expect("the key is from this image")
+        .name()
+        .clone();
+    TopicPartition { topic, partition }
+}

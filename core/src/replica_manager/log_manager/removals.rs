@@ -1,0 +1,85 @@
+//! Deletes the replicas that a reassignment took from this broker.
+//!
+//! Unlike a deleted topic, the partition may come back with the same topic id. Its flushed offset is therefore durably reset before
+//! its directory goes; otherwise a later start would take the missing records for corruption.
+
+use std::collections::BTreeMap;
+
+use super::{Env, LogManager};
+use crate::{
+    ids::Uuid,
+    planted::Planted,
+    replication::{Partitions, SlotId},
+    storage::FilePath,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Removals {
+    resetting: BTreeMap<(Uuid, i32), (SlotId, FilePath)>,
+}
+
+impl Removals {
+    pub(super) fn contains(&self, log: (Uuid, i32)) -> bool {
+        self.resetting.contains_key(&log)
+    }
+
+    pub(super) fn on_topic_deleted(&mut self, topic_id: Uuid) {
+        self.resetting.retain(|log, _| log.0 != topic_id);
+    }
+}
+
+impl LogManager {
+    /// Returns whether this directory has flushed records of a partition.
+    pub(in crate::replica_manager) fn has_flushed(
+        &self,
+        (topic_id, partition): (Uuid, i32),
+    ) -> bool {
+        self.synced_marks.get(topic_id, partition) > 0
+    }
+
+    pub(in crate::replica_manager) fn is_removing(&self, log: (Uuid, i32)) -> bool {
+        self.removals.contains(log)
+    }
+
+    /// Starts to delete a replica that neither leads nor follows.
+    pub(in crate::replica_manager) fn begin_removal(
+        &mut self,
+        env: &Env<'_>,
+        slot: SlotId,
+        log: (Uuid, i32),
+        to: FilePath,
+    ) {
+        self.removals.resetting.insert(log, (slot, to));
+        let offset = if env.io.planted.has(Planted::B121) {
+            i64::MAX
+        } else {
+            0
+        };
+        self.synced_marks.lower(log.0, log.1, offset);
+    }
+
+    /// Deletes a replica if it waited for its flushed offset; returns whether it did.
+    pub(super) fn finish_removal(
+        &mut self,
+        env: &mut Env<'_>,
+        partitions: &mut Partitions,
+        log: (Uuid, i32),
+    ) -> bool {
+        let Some((slot, to)) = self
+            .removals
+            .resetting
+            .remove(&log)
+            .filter(|_| self.phase.may_truncate())
+        else {
+            return false;
+        };
+        let Some(name) = partitions.remove(&mut env.io, slot, to) else {
+            return false;
+        };
+        self.forget(slot);
+        self.stale_names.add(name.clone());
+        // It is added again if it is assigned here by the time the name is free.
+        self.stale_names.hold(&name, log);
+        true
+    }
+}
