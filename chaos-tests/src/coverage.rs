@@ -23,6 +23,8 @@ const JOBS: &[&str] = &[
 const CLUSTER_JOBS: &[&str] = &[
     "isr-shrink",
     "broker-expiry",
+    "node-down",
+    "replica-repaired",
     "leader-rebalance",
     "metadata-snapshot",
 ];

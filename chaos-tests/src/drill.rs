@@ -158,6 +158,9 @@ pub const DRILLS: &[Drill] = &[
     ),
     single(Planted::B101, &["audit-retention", "LogStart"]),
     single(Planted::B102, &["Exemptions"]),
+    single(Planted::B130, &["Healing"]),
+    cluster(Planted::B131, &["Healing"]),
+    cluster(Planted::B132, &["Healing"]),
     single(Planted::B103, &["RecoveryOracle"]),
     cluster(
         Planted::B104,

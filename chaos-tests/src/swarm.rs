@@ -91,7 +91,17 @@ fn plain_cluster(seed: u64, planted: PlantedSet) -> Scenario {
     let mut stream = Streams::new(seed).stream("chaos");
     let scenario = nemesis::cluster_swarm(file, name, seed).planted(planted);
     let scenario = with_checkpoints(scenario, &mut stream);
+    let scenario = with_corruption(scenario, seed);
     with_snapshots(scenario, seed)
+}
+
+fn with_corruption(scenario: Scenario, seed: u64) -> Scenario {
+    let mut stream = Streams::new(seed).stream("corruption");
+    if !stream.one_in(4) {
+        return scenario;
+    }
+    let (node, at) = (stream.index(3), stream.within(10_000..=50_000));
+    crate::focused::healing::corrupt_replica(scenario, node, at, &mut stream)
 }
 
 /// Makes snapshots of the metadata every few records on some seeds.

@@ -122,6 +122,20 @@ pub enum Event {
         /// The topic that it names, where it was read.
         topic_id: Option<Uuid>,
     },
+    /// A corrupt or missing replica is renamed, and fetched again from its leader.
+    ReplicaSetAside {
+        /// The partition.
+        partition: TopicPartition,
+        /// Its topic.
+        topic_id: Uuid,
+        /// The new name of its directory.
+        directory: FilePath,
+    },
+    /// Another node closed its connection and refused the next one.
+    NodeDown {
+        /// That node.
+        node: NodeId,
+    },
     /// A segment was rolled.
     SegmentRolled {
         /// The partition.

@@ -130,6 +130,9 @@ planted! {
     B07 "removed-follower-remembered" "A leader keeps a removed replica's progress, and trusts it when the replica is added again.",
     B120 "reassignment-ends-early" "A reassignment removes the old replicas before the new ones are in the ISR.",
     B121 "removed-replica-stays-flushed" "The flushed offset of a removed replica survives, and is applied to its successor.",
+    B130 "last-replica-discarded" "A corrupt replica is set aside although no other replica leads.",
+    B131 "offline-replica-eligible" "An offline replica stays among the eligible leader replicas.",
+    B132 "reset-alone-fences" "A node is declared dead after a connection reset, without a refused reconnect.",
 }
 
 /// The bugs switched on in one broker.

@@ -264,6 +264,17 @@ pub fn log(event: &Event) {
             message,
         } => tracing::warn!(transactional_id, "{message}"),
         Event::GroupWarning { group, message } => tracing::warn!(group, "{message}"),
+        Event::NodeDown { node } => {
+            tracing::info!(peer = %node, "node is down: it closed its connection and refused a new one")
+        }
+        Event::ReplicaSetAside {
+            partition,
+            directory,
+            ..
+        } => tracing::warn!(
+            %partition, %directory,
+            "set an offline replica aside to fetch it again; remove the directory once the replica is in the ISR"
+        ),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {
             partition,

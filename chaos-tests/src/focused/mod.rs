@@ -3,6 +3,7 @@
 //! They have seeds of their own, `0xf0c5PPNNNN` for run `NNNN` of profile `PP`, which every command accepts.
 
 mod clients;
+pub(crate) mod healing;
 mod replication;
 
 use seedlog_sim::{
@@ -36,6 +37,9 @@ pub const PROFILES: &[Profile] = &[
     single(0x03, "transactions", clients::transactions),
     single(0x04, "compaction", clients::compaction),
     single(0x05, "audits", clients::audits),
+    single(0x40, "only-replica", healing::only_replica),
+    cluster(0x41, "repair", healing::repair),
+    cluster(0x42, "false-alarms", healing::false_alarms),
     cluster(0x10, "coordinator-restart", clients::coordinator_restart),
     cluster(0x11, "isr-churn", replication::isr_churn),
     cluster(0x12, "late-requests", replication::late_requests),

@@ -53,16 +53,27 @@ impl BrokerConfig {
             .any(|listener| !listener.is_controller())
     }
 
-    /// Returns the name of the listener over which brokers reach one another (`inter.broker.listener.name`); the first one
-    /// where none is named.
+    /// Returns the name of the listener over which brokers reach one another (`inter.broker.listener.name`). If none is
+    /// named, it is the one named after `security.inter.broker.protocol`, as in Kafka, or else the first.
     #[must_use]
     pub fn inter_broker_listener(&self) -> &str {
         if let Some(named) = self.properties.get("inter.broker.listener.name") {
             return named;
         }
-        let mut listeners = self.listeners.iter();
-        let first = listeners.find(|listener| !listener.is_controller());
-        first.map_or("PLAINTEXT", |listener| &listener.name)
+        let protocol = self
+            .properties
+            .get("security.inter.broker.protocol")
+            .map_or("PLAINTEXT", |name| name.trim());
+        let mut listeners = self
+            .listeners
+            .iter()
+            .filter(|listener| !listener.is_controller());
+        let named = listeners
+            .clone()
+            .find(|listener| listener.name.eq_ignore_ascii_case(protocol));
+        named
+            .or_else(|| listeners.next())
+            .map_or(protocol, |listener| &listener.name)
     }
 
     /// Returns the name of the listener for the controller quorum.

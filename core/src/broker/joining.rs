@@ -108,6 +108,9 @@ impl Broker {
                         frontend.on_producer_ids(services, block);
                     });
                 }
+                ClusterEvent::ReplicasReported(ok) => {
+                    self.replicas.on_reported(self.now.instant, ok)
+                }
                 ClusterEvent::Closed => self.on_metadata_closed(),
                 ClusterEvent::Told(event) => self.tell(event),
                 ClusterEvent::Fatal(message) => {

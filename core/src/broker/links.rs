@@ -8,6 +8,7 @@ use super::{Broker, Output, txn_links::TxnLinks};
 use crate::{
     client::Address,
     cluster::{Asked, ErrandId},
+    event::Event,
     ids::{ConnectionId, NodeId},
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
     raft,
@@ -147,6 +148,19 @@ impl Broker {
             return;
         }
         let address = self.broker_address(node);
+        let broker = self
+            .cluster
+            .as_ref()
+            .and_then(|cluster| cluster.image().broker(node));
+        if let Some(broker) = broker.filter(|broker| address.is_none() && broker.is_active()) {
+            let names: Vec<&str> = broker.endpoints.iter().map(|it| it.name.as_str()).collect();
+            let message = format!(
+                "cannot replicate from broker {node}: it advertises {names:?}, but the inter-broker listener here is {:?}; set \
+                 inter.broker.listener.name to a listener that every broker has",
+                self.config.inter_broker_listener()
+            );
+            self.tell(Event::QuorumWarning { message });
+        }
         self.links
             .set_address(self.now.instant, node, Lane::Replication, address);
     }

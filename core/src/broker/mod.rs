@@ -21,6 +21,7 @@ mod configs;
 mod coordinating;
 mod joining;
 mod links;
+mod liveness;
 mod probe;
 mod routing;
 mod starting;
@@ -62,6 +63,7 @@ pub struct Broker {
     stage: Stage,
     cluster: Option<Box<Cluster>>,
     links: Links,
+    liveness: liveness::Liveness,
     frontend: Frontend,
     replicas: ReplicaManager,
     coordinators: Coordinators,
@@ -117,6 +119,7 @@ impl Broker {
             outputs: VecDeque::new(),
             stage: Stage::Reading(Box::new(startup)),
             cluster: None,
+            liveness: liveness::Liveness::default(),
             frontend: Frontend::new(
                 &fixed,
                 memory,
@@ -171,6 +174,7 @@ impl Broker {
             self.frontend.deadline(),
             self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
             self.links.deadline(),
+            self.liveness.deadline(),
             stopping,
         ];
         deadlines.into_iter().flatten().min()
@@ -202,9 +206,11 @@ impl Broker {
             // Before news of topics: whose folder a log has found is known for the topics of now.
             busy |= self.settle_partitions();
             busy |= self.settle_cluster();
+            busy |= self.settle_liveness();
             busy |= self.settle_links();
             busy |= self.settle_partitions();
             busy |= self.settle_duties();
+            busy |= self.settle_repairs();
             // Only now: what a fetch would say of a partition that has just taken records is out of date before.
             busy |= self.settle_replication();
             busy |= self.run_requests();

@@ -24,6 +24,16 @@ impl Broker {
             Input::Frame { connection, bytes } => {
                 self.frontend.on_frame(connection, bytes, &mut self.outputs);
             }
+            Input::Dialled { connection } if self.liveness.detector.owns(connection) => {
+                self.liveness
+                    .detector
+                    .on_dialled(self.now.instant, connection);
+            }
+            Input::Closed { connection } if self.liveness.detector.owns(connection) => {
+                self.liveness
+                    .detector
+                    .on_closed(self.now.instant, connection);
+            }
             Input::Closed { connection } if connection.is_dialled() => {
                 self.links.on_closed(self.now.instant, connection);
             }
@@ -111,6 +121,21 @@ impl Broker {
             self.route_replica_event(event);
         }
         busy
+    }
+
+    pub(super) fn settle_repairs(&mut self) -> bool {
+        if !self.replicas.has_repair_work()
+            || !matches!(self.stage, Stage::Registered | Stage::Running)
+        {
+            return false;
+        }
+        let (replicas, mut env) = self.replicas();
+        if let Some(request) = replicas.repair(&mut env)
+            && let Some(cluster) = &mut self.cluster
+        {
+            cluster.report_replicas(self.now, request);
+        }
+        true
     }
 
     fn route_replica_event(&mut self, event: ReplicaEvent) {

@@ -222,6 +222,11 @@ impl Cluster {
                 let event = ClusterEvent::InSyncSets(number, Some(reply));
                 self.events.push_back(event);
             }
+            (Purpose::ReplicaReport, reply) => {
+                let is_accepted = matches!(reply, AnyReply::Response(ResponseBody::AssignReplicasToDirs(it)) if it.error_code == 0);
+                self.events
+                    .push_back(ClusterEvent::ReplicasReported(is_accepted));
+            }
             (Purpose::ProducerIds, reply) => self
                 .events
                 .push_back(ClusterEvent::ProducerIds(allocated_block(&reply))),
@@ -243,6 +248,7 @@ impl Cluster {
             }
             Purpose::Registration => self.register_again(now),
             Purpose::OwnVoter | Purpose::Heartbeat => {}
+            Purpose::ReplicaReport => self.events.push_back(ClusterEvent::ReplicasReported(false)),
             Purpose::ProducerIds => self
                 .events
                 .push_back(ClusterEvent::ProducerIds(Err(ErrorCode::RequestTimedOut))),

@@ -62,6 +62,8 @@ pub(crate) enum ClusterEvent {
     InSyncSets(u64, Option<AlterPartitionResponseData>),
     /// The outcome of [`Cluster::allocate_producer_ids`](super::Cluster::allocate_producer_ids).
     ProducerIds(Result<Range<i64>, ErrorCode>),
+    /// Whether the controller accepted the report of offline replicas.
+    ReplicasReported(bool),
     /// The metadata log is closed: all of it is durable.
     Closed,
     /// For people and checkers.

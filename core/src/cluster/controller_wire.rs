@@ -12,12 +12,12 @@ use crate::{
         encode_body,
         messages::{
             AddRaftVoterRequestData, AllocateProducerIdsRequestData, AlterClientQuotasRequestData,
-            AlterConfigsRequestData, AlterPartitionRequestData, BrokerHeartbeatRequestData,
-            BrokerRegistrationRequestData, CreatableTopic, CreateAclsRequestData,
-            CreatePartitionsRequestData, CreateTopicsRequestData, DeleteAclsRequestData,
-            DeleteTopicsRequestData, DescribeQuorumRequestData, ElectLeadersRequestData,
-            IncrementalAlterConfigsRequestData, RemoveRaftVoterRequestData,
-            UpdateFeaturesRequestData, UpdateRaftVoterRequestData,
+            AlterConfigsRequestData, AlterPartitionRequestData, AssignReplicasToDirsRequestData,
+            BrokerHeartbeatRequestData, BrokerRegistrationRequestData, CreatableTopic,
+            CreateAclsRequestData, CreatePartitionsRequestData, CreateTopicsRequestData,
+            DeleteAclsRequestData, DeleteTopicsRequestData, DescribeQuorumRequestData,
+            ElectLeadersRequestData, IncrementalAlterConfigsRequestData,
+            RemoveRaftVoterRequestData, UpdateFeaturesRequestData, UpdateRaftVoterRequestData,
         },
     },
 };
@@ -51,6 +51,7 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
         AnyRequest::Voters(VoterRequest::Update(_)) => return (ApiKey::UpdateRaftVoter, 0),
 
         AnyRequest::Placement(request) => return request.api(),
+        AnyRequest::AssignReplicasToDirs(_) => return (ApiKey::AssignReplicasToDirs, 0),
         AnyRequest::AllocateProducerIds(_) => {
             return (ApiKey::AllocateProducerIds, ALLOCATE_PRODUCER_IDS);
         }
@@ -85,6 +86,7 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
         AnyRequest::Voters(VoterRequest::Update(request)) => write(version, request),
 
         AnyRequest::Placement(request) => request.encode(),
+        AnyRequest::AssignReplicasToDirs(request) => write(version, request),
         AnyRequest::AllocateProducerIds(request) => write(version, request),
         AnyRequest::CreateAcls(request) => write(version, request),
         AnyRequest::DeleteAcls(request) => write(version, request),
@@ -125,6 +127,9 @@ pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, Resp
         }
 
         AnyRequest::Placement(request) => request.decode_response(body),
+        AnyRequest::AssignReplicasToDirs(_) => {
+            decode_body::<AssignReplicasToDirsRequestData>(version, body).map(AnyReply::response)
+        }
         AnyRequest::AllocateProducerIds(_) => {
             decode_body::<AllocateProducerIdsRequestData>(version, body).map(AnyReply::response)
         }

@@ -39,6 +39,8 @@ pub(super) enum Purpose {
     Heartbeat,
     /// This broker's leaders, for a change of in-sync sets, by the number of the change.
     InSyncSets(u64),
+    /// This broker, to report offline or recovered replicas.
+    ReplicaReport,
     /// This broker, for a block of producer ids.
     ProducerIds,
 }
@@ -128,6 +130,7 @@ impl Errands {
             Purpose::Registration
             | Purpose::OwnVoter
             | Purpose::Heartbeat
+            | Purpose::ReplicaReport
             | Purpose::InSyncSets(_)
             | Purpose::ProducerIds => None,
         }

@@ -10,6 +10,7 @@ mod configs;
 mod controller_wire;
 mod envelopes;
 mod errands;
+mod failures;
 mod features;
 mod founding;
 mod quorum;

@@ -11,8 +11,9 @@ use crate::protocol::{
     messages::{
         AllocateProducerIdsRequestData, AllocateProducerIdsResponseData,
         AlterClientQuotasRequestData, AlterConfigsRequestData, AlterConfigsResponseData,
-        CreateAclsRequestData, DeleteAclsRequestData, UpdateFeaturesRequestData,
-        UpdateFeaturesResponseData, alter_configs_response::AlterConfigsResourceResponse,
+        AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData, CreateAclsRequestData,
+        DeleteAclsRequestData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
+        alter_configs_response::AlterConfigsResourceResponse,
     },
 };
 
@@ -22,6 +23,7 @@ pub(crate) enum AnyRequest {
     Public(ControllerRequest),
     Voters(super::VoterRequest),
     Placement(super::PlacementRequest),
+    AssignReplicasToDirs(AssignReplicasToDirsRequestData),
     AllocateProducerIds(AllocateProducerIdsRequestData),
     CreateAcls(CreateAclsRequestData),
     DeleteAcls(DeleteAclsRequestData),
@@ -65,6 +67,9 @@ impl AnyRequest {
         match self {
             Self::Voters(request) => request.response(error, message),
             Self::Public(request) => refusal::refused(request, error, message).into(),
+            Self::AssignReplicasToDirs(_) => AnyReply::response(
+                AssignReplicasToDirsResponseData::default().with_error_code(code),
+            ),
             Self::AllocateProducerIds(_) => {
                 AnyReply::response(AllocateProducerIdsResponseData::default().with_error_code(code))
             }

@@ -100,6 +100,8 @@ pub(crate) enum Capability {
     ProducerIds,
     /// Voter sets after the first, on which earlier releases may exit.
     VoterChanges,
+    /// AssignReplicasToDirs and the directory id that marks an offline replica.
+    ReplicaRepair,
     /// `__consumer_offsets` and group configs.
     Groups,
     /// The consumer rebalance protocol (KIP-848).
@@ -120,6 +122,7 @@ impl Capability {
             Self::AccessControl => ("ACLs and client quotas", METADATA_VERSION, 3),
             Self::Reassignment => ("reassignments", METADATA_VERSION, 3),
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
+            Self::ReplicaRepair => ("replica repairs", METADATA_VERSION, 3),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
             Self::Compaction => ("compacted logs", METADATA_VERSION, 2),

@@ -32,3 +32,4 @@ pub use self::{
     machine::Controller,
     request::{ControllerOutput, ControllerReply, ControllerRequest, Ticket},
 };
+pub(crate) use sessions::Evidence;

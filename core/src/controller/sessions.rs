@@ -8,11 +8,22 @@ use crate::{
     time::Instant,
 };
 
+/// What the failure detector saw of a broker's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Evidence {
+    /// It closed its connection.
+    Reset,
+    /// It also refused the next one.
+    Dead,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Session {
     /// The registration that was heard of.
     epoch: i64,
     expires: Instant,
+    /// Whether this controller got a heartbeat, and saw no reset since.
+    is_confirmed: bool,
     /// The last record that the broker said it has read.
     metadata_offset: Offset,
     /// The last record of its controlled shutdown, once its partitions are moved.
@@ -31,6 +42,7 @@ impl Sessions {
         let mut sessions = Self::default();
         for broker in image.brokers().values().filter(|broker| !broker.fenced) {
             sessions.touch(broker.id, broker.epoch, expires, -1);
+            sessions.doubt(broker.id);
         }
         sessions
     }
@@ -50,6 +62,7 @@ impl Sessions {
         let session = Session {
             epoch,
             expires,
+            is_confirmed: true,
             metadata_offset,
             shutdown_offset,
         };
@@ -61,6 +74,19 @@ impl Sessions {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.shutdown_offset.get_or_insert(offset);
         }
+    }
+
+    /// Notes that the process may be gone, until its next heartbeat.
+    pub(super) fn doubt(&mut self, broker: NodeId) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.is_confirmed = false;
+        }
+    }
+
+    pub(super) fn is_confirmed(&self, broker: NodeId) -> bool {
+        self.by_broker
+            .get(&broker)
+            .is_some_and(|session| session.is_confirmed)
     }
 
     /// Forgets a broker.

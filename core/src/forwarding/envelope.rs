@@ -183,6 +183,7 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
         ResponseBody::IncrementalAlterConfigs(body) => {
             body.responses.iter().any(|it| it.error_code == code)
         }
+        ResponseBody::AssignReplicasToDirs(body) => body.error_code == code,
         ResponseBody::AlterConfigs(body) => body.responses.iter().any(|it| it.error_code == code),
         ResponseBody::UpdateFeatures(body) => body.error_code == code,
         ResponseBody::AllocateProducerIds(body) => body.error_code == code,

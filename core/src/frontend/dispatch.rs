@@ -132,8 +132,8 @@ impl Frontend {
             RequestBody::AllocateProducerIds(request) => {
                 to_controller!(AnyRequest::AllocateProducerIds(request))
             }
-            RequestBody::AssignReplicasToDirs(_) => {
-                self.close(services.outputs, call.token, "not implemented".to_owned());
+            RequestBody::AssignReplicasToDirs(request) => {
+                to_controller!(AnyRequest::AssignReplicasToDirs(request))
             }
             RequestBody::CreateTopics(request) => {
                 to_controller!(ControllerRequest::CreateTopics(request))

@@ -216,7 +216,10 @@ impl View<'_> {
             nodes.iter().filter(is_named).map(|node| node.0).collect()
         };
         let offline = partition.replicas.iter();
-        let offline = offline.filter(|node| !self.reachable.contains(node));
+        let offline = offline.filter(|node| {
+            !self.reachable.contains(node)
+                || self.cluster.image().is_reported_offline(partition, **node)
+        });
         let mut answer = MetadataResponsePartition {
             partition_index: index,
             leader_id: partition.leader.0,

@@ -253,7 +253,7 @@ impl Frontend {
             PartitionChange::Opened => self.on_opened(services, slot),
             PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
             PartitionChange::HighWatermark => fetch::on_news(self, services, slot, News::Committed),
-            PartitionChange::BecameLeader => {}
+            PartitionChange::BecameLeader => fetch::on_elected(self, services, slot),
             PartitionChange::Role => {
                 fetch::on_news(self, services, slot, News::Changed);
                 delete_records::look_at(self, services, slot);

@@ -154,10 +154,9 @@ impl<'a> Page<'a> {
 
     fn partition(&self, partition: &PartitionImage, index: i32) -> Partition {
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| node.0).collect();
-        let offline = partition
-            .replicas
-            .iter()
-            .filter(|node| !self.reachable.contains(node));
+        let offline = partition.replicas.iter().filter(|node| {
+            !self.reachable.contains(node) || self.image.is_reported_offline(partition, **node)
+        });
         Partition {
             partition_index: index,
             leader_id: self

@@ -20,11 +20,13 @@
 
 mod call;
 mod config;
+mod detector;
 mod link;
 mod peers;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::detector::{DetectorOutput, FailureDetector, Target};
 pub use self::{
     call::{Answer, Call, CallError, CallId, Lane, PeerOutput},
     config::{LaneConfig, PeerConfig},

@@ -90,6 +90,7 @@ mod snapshot;
 mod snapshots;
 mod startup;
 mod succession;
+mod suspicion;
 mod synced_mark;
 #[cfg(test)]
 mod tests;
@@ -130,6 +131,7 @@ pub use messages::{
 };
 pub use probe::RaftProbe;
 pub use snapshot::SnapshotId;
+pub(crate) use suspicion::Suspicion;
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 
 /// The replica of the metadata log on this node.

@@ -7,6 +7,7 @@ mod event;
 mod fetchers;
 mod log_manager;
 mod reconcile;
+mod repair;
 mod throttling;
 
 use std::collections::VecDeque;
@@ -65,6 +66,7 @@ pub(crate) struct ReplicaManager {
     node_id: NodeId,
     partitions: Partitions,
     logs: LogManager,
+    repairs: repair::Repairs,
     fetchers: Fetchers,
     throttle: throttling::FetchThrottle,
     isr_proposals: IsrProposals,
@@ -77,6 +79,7 @@ impl ReplicaManager {
             partitions: Partitions::new(FLUSHER).within(memory),
             logs: LogManager::new(root),
             throttle: throttling::FetchThrottle::NEW,
+            repairs: repair::Repairs::default(),
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),
         }
@@ -153,6 +156,7 @@ impl ReplicaManager {
             self.fetchers.wake(slot);
         }
         self.partitions.on_timeout(&mut env.io);
+        self.repairs.on_timeout(env.io.now.instant);
     }
 
     /// Runs retention and periodic checkpoints, and retries writes that found the disk full.
@@ -164,6 +168,7 @@ impl ReplicaManager {
         let deadlines = [
             self.partitions.deadline(),
             self.logs.deadline(),
+            self.repairs.deadline(),
             self.fetchers.deadline(),
             self.throttle.deadline(),
             self.isr_proposals.deadline(),
@@ -191,6 +196,7 @@ impl ReplicaManager {
                 }
                 Outcome::Opened(slot) => {
                     self.logs.on_opened(slot);
+                    self.repairs.review(slot);
                     return changed(slot, PartitionChange::Opened);
                 }
                 Outcome::Moved(slot) => {
@@ -308,6 +314,7 @@ impl ReplicaManager {
     fn forget(&mut self, slot: SlotId) {
         self.logs.forget(slot);
         self.throttle.forget(slot);
+        self.repairs.forget(slot);
         self.fetchers.unfollow(slot);
         self.isr_proposals.withdraw(slot);
     }

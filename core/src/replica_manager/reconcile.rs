@@ -98,11 +98,8 @@ impl ReplicaManager {
                     self.reassign(env, topic_id, partition_id);
                 }
             }
-            Change::None
-            | Change::FeatureLevel(_)
-            | Change::ClusterId
-            | Change::Voters
-            | Change::TopicCreated(_) => {}
+            Change::FeatureLevel(_) => self.repairs.review_offline(),
+            Change::None | Change::ClusterId | Change::Voters | Change::TopicCreated(_) => {}
         }
     }
 
@@ -134,6 +131,7 @@ impl ReplicaManager {
         };
         // `shared_name` is set when the directory may exist from an earlier run.
         let needs_recovery = hint.shared_name && !hint.clean;
+        let is_missing = hint.shared_name && !self.logs.was_found(&name);
         let new = NewPartition {
             settings: Arc::new(cluster.topic_settings(name.topic.as_str())),
             name,
@@ -149,9 +147,10 @@ impl ReplicaManager {
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
         });
+        self.repairs.review(slot);
         if !is_assigned {
             self.remove_replica(env, slot, "delete");
-        } else if needs_recovery {
+        } else if needs_recovery || is_missing {
             self.logs.open_later(slot);
         }
     }
@@ -204,6 +203,7 @@ impl ReplicaManager {
                 partition.assign(log, assignment, effects);
                 partition.leadership().is_some()
             });
+        self.repairs.review(slot);
         if leads == Some(false) {
             self.isr_proposals.withdraw(slot);
         }

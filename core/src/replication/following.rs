@@ -150,6 +150,8 @@ pub(super) struct Following {
     pub(super) restart: Vec<AppendBatch>,
     /// The log is taken for the leader's for the rest of the epoch, and no fetch claims it any more. Only planted bugs do that.
     pub(super) is_trusted: bool,
+    /// The next pause if the leader does not know of this epoch yet.
+    pub(super) early_pause_ms: u64,
     told: Option<Readiness>,
 }
 
@@ -163,6 +165,7 @@ impl Following {
             leader_high_watermark: None,
             restart: Vec::new(),
             is_trusted: false,
+            early_pause_ms: 10,
             told: None,
         }
     }

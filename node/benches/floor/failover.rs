@@ -4,12 +4,17 @@
 //! making files: so nothing is deleted before all is measured, and a run that follows another within minutes is slower.
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     thread,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use seedlog_core::protocol::messages::{
+    DescribeQuorumRequestData,
+    describe_quorum_request::{PartitionData, TopicData},
+};
 
 use crate::{
     Plan,
@@ -19,31 +24,32 @@ use crate::{
     report::{median, sorted},
 };
 
-/// Measures once for each session timeout: Kafka's default, and a short one.
-pub(crate) fn run(plan: &Plan, scratch: &Path) {
-    let partitions = plan.failover;
-    println!("\nthree brokers, {partitions} partitions of three copies");
+/// Measures with default timeouts. Returns whether writes always resumed within [`LIMIT_SECONDS`].
+pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
     let dir = scratch.join(format!("failover-{}", std::process::id()));
-    for session_ms in [9_000, 3_000] {
-        println!("broker.session.timeout.ms={session_ms}");
-        measure(session_ms, partitions, &dir.join(session_ms.to_string()));
+    let mut slowest: f64 = 0.0;
+    for partitions in BTreeSet::from([3, plan.failover.max(3)]) {
+        for (victim, is_controller) in [("a broker", false), ("the active controller", true)] {
+            println!(
+                "\nthree brokers, {partitions} partitions of three replicas; {victim} is killed"
+            );
+            let dir = dir.join(format!("{partitions}-{is_controller}"));
+            slowest = slowest.max(measure(is_controller, partitions, &dir));
+        }
     }
     std::fs::remove_dir_all(&dir).unwrap();
+    println!("slowest failover: {slowest:.2} s; limit {LIMIT_SECONDS} s");
+    slowest <= LIMIT_SECONDS
 }
 
-fn measure(session_ms: u64, partitions: usize, dir: &Path) {
-    // As in Kafka's defaults, a session outlasts four heartbeats.
-    let settings = format!(
-        "broker.session.timeout.ms={session_ms}\nbroker.heartbeat.interval.ms={}\n",
-        session_ms * 2 / 9
-    );
+/// Returns the seconds from the kill until every partition has acknowledged a batch.
+fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     let begin = Instant::now();
-    let mut cluster = Cluster::start(3, dir, &settings);
+    let mut cluster = Cluster::start(3, dir, "");
     println!(
         "  started on empty folders within {:.2} s",
         begin.elapsed().as_secs_f64()
     );
-    println!("  idle without partitions: {}", idle(&cluster));
 
     let batch = batch(1024);
     let begin = Instant::now();
@@ -60,29 +66,46 @@ fn measure(session_ms: u64, partitions: usize, dir: &Path) {
         cpu.as_secs_f64()
     );
     await_all_in_sync(&cluster, partitions);
-    println!("  idle with {partitions} partitions: {}", idle(&cluster));
+    if !is_controller {
+        println!("  idle: {}", idle(&cluster));
+    }
 
     let lost = places(&mut cluster.connect());
-    // The broker that leads the first partition is as good as any.
-    let victim = lost[0].leader.unwrap();
-    let led: Vec<usize> = lost
+    let controller = active_controller(&cluster);
+    let victim = if is_controller {
+        controller
+    } else {
+        controller % 3 + 1
+    };
+    let led = lost
         .iter()
         .filter(|place| place.leader == Some(victim))
-        .map(|place| place.partition)
-        .collect();
+        .count();
     let begin = Instant::now();
     cluster.kill(victim);
     let before = cluster.usage();
-    let again = await_acknowledged(&cluster, &led, &batch, begin);
+    let again = await_acknowledged(&cluster, &all, &batch, begin);
     let cpu = cluster.usage().cpu.saturating_sub(before.cpu);
     println!(
         "  after kill -9 of the leader of {}: the first acknowledged again after {:.2} s, half after {:.2} s, all after {:.2} s; {:.2} CPU-s",
-        led.len(),
+        led,
         again[0],
         median(&again),
         again[again.len() - 1],
         cpu.as_secs_f64()
     );
+    again[again.len() - 1]
+}
+
+fn active_controller(cluster: &Cluster) -> usize {
+    let topic = TopicData::default()
+        .with_topic_name("__cluster_metadata".to_owned().into())
+        .with_partitions(vec![PartitionData::default()]);
+    let response = cluster.connect().ask(
+        0,
+        &DescribeQuorumRequestData::default().with_topics(vec![topic]),
+    );
+    usize::try_from(response.topics[0].partitions[0].leader_id).unwrap()
 }
 
 /// Processor time of all brokers while nobody asks them anything.
@@ -135,7 +158,7 @@ fn await_acknowledged(
             times.extend(acknowledged.iter().map(|_| time));
             waiting.retain(|partition| !acknowledged.contains(partition));
         }
-        thread::sleep(Duration::from_millis(5));
+        thread::sleep(Duration::from_millis(BACKOFF_MS));
     }
     sorted(times.into_iter())
 }
@@ -156,3 +179,6 @@ fn await_all_in_sync(cluster: &Cluster, partitions: usize) {
 const IDLE: Duration = Duration::from_secs(10);
 
 const PATIENCE: Duration = Duration::from_secs(120);
+
+const BACKOFF_MS: u64 = 50;
+const LIMIT_SECONDS: f64 = 1.5;

@@ -69,7 +69,7 @@ fn main() -> ExitCode {
         replicated::run(&plan, &scratch());
     }
     if plan.asks_for("replicated") || plan.asks_for("failover") {
-        failover::run(&plan, &scratch());
+        passed &= failover::run(&plan, &scratch());
     }
     if passed {
         ExitCode::SUCCESS

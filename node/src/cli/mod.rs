@@ -16,6 +16,7 @@ mod features;
 mod group;
 mod output;
 mod produce;
+mod recover;
 mod start;
 mod topic;
 mod troubles;
@@ -73,6 +74,13 @@ enum Command {
   seedlog consume -t orders,refunds --group billing --from-beginning --print-topic
   seedlog consume -t orders -p 0 --offset 42 -n 1 --print-key --print-headers --print-timestamp")]
     Consume(consume::ConsumeArgs),
+    /// Recover a partition whose last replica is corrupt or missing
+    ///
+    /// Run this on the replica's host. It reads the log and states which offsets recovery would lose. It changes nothing without
+    /// --accept-data-loss. While a partition has a leader, its other replicas repair themselves and need no command.
+    #[command(after_help = "Example:
+  seedlog recover --log-dir /var/lib/seedlog -t orders -p 0")]
+    Recover(recover::RecoverArgs),
 }
 
 /// Options of `seedlog dev`.
@@ -133,6 +141,7 @@ pub fn main() -> ExitCode {
         Command::Group(command) => group::run(&command),
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
+        Command::Recover(args) => recover::run(&args),
     }
 }
 

@@ -47,7 +47,7 @@ pub(crate) use {
 };
 
 use crate::shard::Buffers;
-use lock::DirLock;
+pub(crate) use lock::DirLock;
 use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
 use places::{Place, Places};
 use reading::TurnReads;

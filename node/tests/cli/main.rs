@@ -7,6 +7,7 @@
 
 mod failover;
 mod groups;
+mod healing;
 mod running;
 mod slow_broker;
 mod transactions;

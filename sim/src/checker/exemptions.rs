@@ -30,7 +30,9 @@ impl Checker for Exemptions {
             .all()
             .filter(|place| ghost.has_lost_last_leader(*place))
         {
-            verdict.allow("partition leaderless after its last eligible replica was wiped");
+            verdict.allow(
+                "partition leaderless after its last eligible replica was wiped or corrupted",
+            );
         }
     }
 

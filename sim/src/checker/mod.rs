@@ -34,6 +34,7 @@ mod election_safety;
 mod epoch_cache;
 mod exemptions;
 mod fit_members;
+mod healing;
 mod hw_monotonic_view;
 mod hw_sound;
 mod identity_rule;
@@ -334,6 +335,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
         Box::new(exemptions::Exemptions),
+        Box::new(healing::Healing::default()),
         Box::<pipeline_order::PipelineOrder>::default(),
         Box::<bounded_progress::BoundedProgress>::default(),
         Box::<epoch_cache::EpochCache>::default(),

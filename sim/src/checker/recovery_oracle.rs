@@ -52,6 +52,17 @@ impl Checker for RecoveryOracle {
                     self.opened.push((*node, place, *start, *end));
                 }
             }
+            // Healing judges whether it may be.
+            Seen::Event {
+                node,
+                event: Event::ReplicaSetAside { partition, .. },
+            } => {
+                if let Some((left, place)) =
+                    self.left.get_mut(node).zip(ghost.places().place(partition))
+                {
+                    left.logs.remove(&place);
+                }
+            }
             Seen::Probe { node, disk, .. } => {
                 let opened = std::mem::take(&mut self.opened);
                 for (opener, place, start, end) in opened {

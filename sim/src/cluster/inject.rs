@@ -366,6 +366,7 @@ impl Cluster {
         let Some(done) = disk.damage(damage, file, &mut self.chance) else {
             return false;
         };
+        self.plan.lossy += usize::from(done.path.ends_with(".log"));
         self.node_changed(node, NodeChange::Damaged(&done));
         true
     }

@@ -72,6 +72,8 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::CoordinatorWanted { .. } => "coordinator-wanted",
         Event::ConfigWithoutEffect { .. } => "config-without-effect",
         Event::DiskFull { .. } => "disk-full",
+        Event::ReplicaSetAside { .. } => "replica-set-aside",
+        Event::NodeDown { .. } => "node-down",
         Event::FolderPutAside { .. } => "folder-put-aside",
         Event::SegmentRolled { .. } => "segment-rolled",
         Event::LogCompacted { .. } => "log-compacted",

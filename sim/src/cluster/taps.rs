@@ -113,6 +113,9 @@ impl Cluster {
                     let ghost = self.jury.ghost_mut();
                     ghost.see_repair(node, *place, &self.hosts[node].device.disk);
                     ghost.see_append(node, *place, header, wall_ms);
+                    if ghost.see_refetch(node, *place, &self.hosts[node].device.disk) {
+                        self.count("replica-repaired");
+                    }
                 }
             }
             FileOp::Close { file } => {

@@ -81,6 +81,11 @@ fn subject(event: &mut Event) -> Option<(&mut TopicPartition, Option<Uuid>)> {
             topic_id,
             ..
         }
+        | Event::ReplicaSetAside {
+            partition,
+            topic_id,
+            ..
+        }
         | Event::LeaderElectedUncleanly {
             partition,
             topic_id,

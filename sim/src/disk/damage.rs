@@ -18,6 +18,8 @@ pub enum Damage {
     Zero,
     /// The file is gone.
     Remove,
+    /// The file's whole directory is gone.
+    RemoveDirectory,
 }
 
 impl Damage {
@@ -29,6 +31,7 @@ impl Damage {
             Self::Cut => "file-cut",
             Self::Zero => "file-zeroed",
             Self::Remove => "file-lost",
+            Self::RemoveDirectory => "directory-lost",
         }
     }
 }
@@ -80,11 +83,36 @@ impl Disk {
             Damage::Cut => content.damage(at, false),
             Damage::Zero => content.damage(at, true),
             Damage::Remove => self.tree.lose_file(id),
+            Damage::RemoveDirectory => self.lose_directory_of(&path, id),
         }
         self.step += 1;
         self.ledger.settle_damage(&self.tree, id);
-        let at = if damage == Damage::Remove { 0 } else { at };
+        let at = if matches!(damage, Damage::Remove | Damage::RemoveDirectory) {
+            0
+        } else {
+            at
+        };
         Some(DamageDone { path, at })
+    }
+
+    fn lose_directory_of(&mut self, path: &str, file: InodeId) {
+        let directory = self
+            .tree
+            .inode(file)
+            .and_then(|inode| Some(inode.parent.as_ref()?.0));
+        let prefix = path.trim_end_matches(|letter| letter != '/');
+        for (_, id) in self
+            .tree
+            .walk()
+            .into_iter()
+            .filter(|(path, _)| path.starts_with(prefix))
+        {
+            self.tree.lose_file(id);
+            self.ledger.settle_damage(&self.tree, id);
+        }
+        if let Some(directory) = directory {
+            self.tree.lose_file(directory);
+        }
     }
 }
 

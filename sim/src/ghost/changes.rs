@@ -41,6 +41,7 @@ impl Ghost {
                     if is_own && done.path.ends_with(".log") {
                         self.known[place.0].damaged.insert(node);
                         self.known[place.0].unseen.insert(node);
+                        self.lose_replica(at, node, place);
                     }
                 }
             }

@@ -24,6 +24,9 @@ pub(crate) struct NodeHealth {
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
     pub(super) was_wiped: bool,
+    /// Whether it was ever down or refused connections.
+    pub(crate) has_refused: bool,
+    pub(crate) resets: u32,
     pub(crate) down_since: Option<SimTime>,
     /// When the last process started, if it never became ready.
     pub(crate) starting_since: Option<SimTime>,
@@ -137,6 +140,7 @@ impl Health {
         disk: &Disk,
     ) {
         let health = self.of_mut(node);
+        health.has_refused |= change.ends_process();
         match change {
             NodeChange::Started => {
                 health.io_errors.clear();
@@ -191,6 +195,8 @@ impl Health {
             }
             Fault::PowerLossAll { down_ms, .. } => self.cut_all(at.plus_millis(down_ms)),
             Fault::Link { node, fault } => {
+                self.of_mut(node).has_refused |= matches!(fault, LinkFault::Refuse { .. });
+                self.of_mut(node).resets += u32::from(fault == LinkFault::Reset);
                 let for_ms = match fault {
                     LinkFault::Reset | LinkFault::HalfOpen => 0,
                     LinkFault::Refuse { for_ms }

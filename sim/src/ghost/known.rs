@@ -52,6 +52,8 @@ pub(super) struct Known {
     pub(super) damaged: BTreeSet<usize>,
     /// The only replica reopened after corruption; its segments are checked at the next append.
     pub(super) may_be_repaired: bool,
+    /// The same for the replicas of a replicated partition.
+    pub(super) reopened: BTreeSet<usize>,
     /// Nodes on which bytes went bad since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
     /// The synced mark that the next opening of a log with such bytes finds, by node.
@@ -82,6 +84,7 @@ impl Known {
             start: 0,
             damaged: BTreeSet::new(),
             may_be_repaired: false,
+            reopened: BTreeSet::new(),
             unseen: BTreeSet::new(),
             mark: BTreeMap::new(),
             past_mark: Vec::new(),

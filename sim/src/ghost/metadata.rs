@@ -5,7 +5,7 @@ use seedlog_core::{
     batch::Records,
     config::OverrideMap,
     controller::{
-        image::{Change, ConfigResource, MetadataImage, ResourceKind},
+        image::{Change, ConfigResource, MetadataImage, PartitionImage, ResourceKind},
         records::Record,
     },
     ids::{Epoch, NodeId, TopicPartition, Uuid},
@@ -182,16 +182,40 @@ impl Ghost {
         }
     }
 
-    /// Whether only an unclean election can restore a partition: its last leader was wiped, and no other replica is eligible.
-    pub(crate) fn has_lost_last_leader(&self, place: Place) -> bool {
+    /// Returns a partition's committed leader, ISR and ELR.
+    pub(crate) fn committed_state(&self, place: Place) -> Option<&PartitionImage> {
         let topic = self
-            .places
-            .topic_id(place)
-            .and_then(|id| self.metadata.image.topic_by_id(id));
-        let partition =
-            topic.and_then(|topic| topic.partition(self.places.partition(place).partition));
-        let last = partition.and_then(|partition| self.node(*partition.last_known_elr.first()?));
-        last.is_some_and(|node| self.health.of(node).was_wiped)
+            .metadata
+            .image
+            .topic_by_id(self.places.topic_id(place)?)?;
+        topic.partition(self.places.partition(place).partition)
+    }
+
+    /// Whether the metadata puts a replica in a directory that is not online.
+    pub(crate) fn is_listed_offline(&self, node: usize, place: Place) -> bool {
+        let id = self.nodes[node];
+        let directory = self
+            .committed_state(place)
+            .and_then(|state| state.directory(id));
+        self.metadata
+            .image
+            .broker(id)
+            .zip(directory)
+            .is_some_and(|(broker, directory)| !broker.is_online(directory))
+    }
+
+    /// Whether only an operator can restore a partition: its last leader was wiped or is corrupt, and no other replica is eligible.
+    pub(crate) fn has_lost_last_leader(&self, place: Place) -> bool {
+        let known = &self.known[place.0];
+        let is_corrupt = |node| {
+            known.promise.copies > 1
+                && known.damaged.contains(&node)
+                && known.offline.contains(&node)
+        };
+        let last = self
+            .committed_state(place)
+            .and_then(|state| self.node(*state.last_known_elr.first()?));
+        last.is_some_and(|node| self.health.of(node).was_wiped || is_corrupt(node))
             && self.known[place.0].eligible.trusted().next().is_none()
     }
 

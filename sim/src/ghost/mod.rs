@@ -28,6 +28,7 @@ mod health;
 mod known;
 mod metadata;
 mod promise;
+mod repair;
 mod setting;
 mod settings;
 
@@ -448,12 +449,8 @@ impl Ghost {
     }
 
     fn event(&mut self, at: SimTime, node: usize, event: &Event) {
+        self.see_replica_event(at, node, event);
         match event {
-            Event::PartitionOffline { partition, .. } => {
-                if let Some(place) = self.places.place(partition) {
-                    self.known[place.0].offline.insert(node);
-                }
-            }
             Event::LogOpened { partition, end, .. } => {
                 if let Some(place) = self.places.place(partition) {
                     let known = &mut self.known[place.0];

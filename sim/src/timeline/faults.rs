@@ -98,6 +98,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
                 Damage::Cut => "truncation of",
                 Damage::Zero => "zeroed bytes in",
                 Damage::Remove => "removal of",
+                Damage::RemoveDirectory => "removal of the directory of",
             };
             lasting(format!("{damage} {file}, down"), down_ms)
         }

@@ -21,7 +21,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     known("early.start.listeners", List, None, AnyList { empty: true }, ReadOnly),
     key("fetch.max.bytes", Int, Some("57671680"), AtLeast(1_024), ReadOnly, "Maximum size of a Fetch response.").without_effect(),
     known("fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),
-    key("inter.broker.listener.name", String, None, Any, ReadOnly, "The listener over which brokers reach one another; the first one for clients when unset."),
+    key("inter.broker.listener.name", String, None, Any, ReadOnly, "The listener over which brokers reach one another; when unset, the one named after security.inter.broker.protocol, or else the first."),
     key("listener.security.protocol.map", String, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, PerBroker, "The security protocol of each listener name."),
     key("listeners", List, Some("PLAINTEXT://:9092"), AnyList { empty: false }, PerBroker, "The addresses this node listens on."),
     known("max.connection.creation.rate", Int, Some("2147483647"), AtLeast(0), ClusterWide),

@@ -150,7 +150,7 @@ impl Electing<'_> {
     fn last_resort(&self, partition: &PartitionImage) -> Option<NodeId> {
         let is_active = |id: &NodeId| self.image.broker(*id).is_some_and(BrokerImage::is_active);
         let mut replicas = partition.replicas.iter().copied();
-        replicas.find(is_active)
+        replicas.find(|id| is_active(id) && !self.image.is_reported_offline(partition, *id))
     }
 
     fn unavailable(&self) -> ApiError {

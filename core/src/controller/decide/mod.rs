@@ -24,6 +24,7 @@ mod producer_ids;
 mod reassignments;
 mod registration;
 mod replace_configs;
+mod replica_dirs;
 mod replica_set;
 mod sweep;
 mod topic_name;
@@ -60,7 +61,7 @@ pub(super) use self::{
 pub(crate) use self::{config_target::ConfigTarget, replace_configs::legacy_result};
 pub(super) use self::{
     producer_ids::allocate_producer_ids, replace_configs::replace_configs,
-    update_features::update_features,
+    replica_dirs::assign_replicas_to_dirs, update_features::update_features,
 };
 
 use super::{

@@ -10,6 +10,7 @@ mod balancing;
 mod cluster;
 mod configs;
 mod index;
+mod offline;
 mod partition;
 mod snapshot;
 mod topics;
@@ -18,6 +19,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
+pub(crate) use self::offline::{LOST_DIRECTORY, offline_marker};
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},

@@ -3,7 +3,10 @@
 use super::Controller;
 use crate::{
     controller::{
-        decide::{ApiError, RegistrationStep, broker_heartbeat, register_broker},
+        Evidence,
+        decide::{
+            ApiError, RegistrationStep, Sweep, broker_heartbeat, fence_broker, register_broker,
+        },
         image::BrokerImage,
         messages::{
             BrokerHeartbeatRequestData, BrokerHeartbeatResponseData, BrokerRegistrationRequestData,
@@ -35,6 +38,12 @@ impl Controller {
         // One that was let go to stop has nothing to be heard of any more: its next incarnation need not wait.
         let has_left = |known: &BrokerImage| known.fenced && known.in_controlled_shutdown;
         session.is_valid &= !image.broker(id).is_some_and(has_left);
+        // A confirmed session also protects a live broker from the delayed registration of a dead incarnation.
+        let has_restarted = |known: &BrokerImage| {
+            known.epoch == request.previous_broker_epoch
+                || (!leading.sessions.is_confirmed(id) && is_same_node(known, request))
+        };
+        session.is_valid &= !image.broker(id).is_some_and(has_restarted);
         let step = register_broker(image, &context, request, leading.log_end, Some(session));
         let is_amended = image
             .broker(id)
@@ -58,6 +67,35 @@ impl Controller {
         };
         leading.park(ticket, ControllerReply::RegisterBroker(reply));
         None
+    }
+
+    /// Fences a dead broker without waiting for its session. If it is alive after all, its next heartbeat unfences it.
+    pub(crate) fn on_broker_failure(
+        &mut self,
+        now: Instant,
+        id: NodeId,
+        epoch: i64,
+        evidence: Evidence,
+    ) {
+        let Some(leading) = &mut self.leading else {
+            return;
+        };
+        if leading
+            .speculative
+            .broker(id)
+            .is_none_or(|broker| broker.epoch != epoch)
+        {
+            return;
+        }
+        if evidence == Evidence::Reset {
+            return leading.sessions.doubt(id);
+        }
+        leading.sessions.forget(id);
+        if let Some(record) = fence_broker(&leading.speculative, id) {
+            leading.append(vec![record], &mut self.outputs);
+            leading.work.sweep(Sweep::Unfit(id));
+            self.work(now);
+        }
     }
 
     /// Decides on a heartbeat.
@@ -93,4 +131,15 @@ impl Controller {
         };
         leading.park(ticket, ControllerReply::BrokerHeartbeat(reply));
     }
+}
+
+/// Two live processes cannot share both a log directory and their listeners.
+fn is_same_node(known: &BrokerImage, request: &BrokerRegistrationRequestData) -> bool {
+    let endpoints = known.endpoints.iter().map(|it| (it.host.as_str(), it.port));
+    let directories = request.log_dirs.iter().copied().map(own_uuid);
+    endpoints.eq(request
+        .listeners
+        .iter()
+        .map(|it| (it.host.as_str(), it.port)))
+        && directories.eq(known.log_dirs.iter().copied())
 }

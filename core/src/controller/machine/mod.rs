@@ -32,8 +32,9 @@ use super::{
     batch_size::BatchSize,
     decide::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
-        alter_configs, alter_partition, auto_create_topics, client_quotas, create_partitions,
-        create_topics, delete_topics, elect_leaders, replace_configs, update_features,
+        alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
+        create_partitions, create_topics, delete_topics, elect_leaders, replace_configs,
+        update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -223,6 +224,9 @@ impl Controller {
             AnyRequest::Voters(_) => unreachable!("the quorum leader decides on voters"),
             AnyRequest::Public(request) => return self.handle(now, ticket, request),
             AnyRequest::Placement(ref data) => return self.handle_placement(now, ticket, data),
+            AnyRequest::AssignReplicasToDirs(ref data) => {
+                assign_replicas_to_dirs(image, &self.context(), data).map(AnyReply::response)
+            }
             AnyRequest::AllocateProducerIds(ref data) => {
                 allocate_producer_ids(image, data).map(AnyReply::response)
             }

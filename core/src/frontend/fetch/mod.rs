@@ -62,7 +62,10 @@ pub(super) fn execute(
         }
     };
     let may_wait = !frontend.connections.is_paused(call.token.connection);
-    let wait = u64::try_from(request.max_wait_ms).unwrap_or(0) * u64::from(may_wait);
+    let mut wait = u64::try_from(request.max_wait_ms).unwrap_or(0) * u64::from(may_wait);
+    if request.replica_id >= 0 {
+        wait = wait.min(frontend.fetches.follower_wait_ms_max(now));
+    }
     let deadline = now.plus_millis(wait);
     let mut sender = Sender::new(call, request);
     sender.subject.clone_from(&client.subject);
@@ -242,6 +245,16 @@ pub(super) fn on_start_moved(frontend: &mut Frontend, services: &mut Services<'_
         if waiting.is_some_and(|fetching| fetching.sender.follower().is_some()) {
             again(frontend, services, id, true);
         }
+    }
+}
+
+/// Lets followers start on a partition that this broker has taken over.
+pub(super) fn on_elected(frontend: &mut Frontend, services: &Services<'_>, slot: SlotId) {
+    if let Some(partition) = services.partitions.get(slot)
+        && partition.assignment().epoch.0 > 0
+        && partition.assignment().isr.len() > 1
+    {
+        frontend.fetches.on_elected(services.now.instant);
     }
 }
 

@@ -11,6 +11,8 @@ use crate::{
     time::Instant,
 };
 
+const WAIT_AFTER_ELECTION_MS: u64 = 10;
+
 /// All Fetch requests that wait, and the sessions they belong to.
 #[derive(Debug)]
 pub(in crate::frontend) struct ParkedFetches {
@@ -22,6 +24,8 @@ pub(in crate::frontend) struct ParkedFetches {
     pub(super) disk_reads: DiskReads,
     pub(super) throttle: Throttle,
     deadlines: BTreeSet<(Instant, u64)>,
+    /// When this broker last took over a replicated partition.
+    elected_at: Option<Instant>,
     next: u64,
     next_read: u64,
 }
@@ -38,6 +42,7 @@ impl ParkedFetches {
             disk_reads: DiskReads::new(read_bytes_max),
             deadlines: BTreeSet::new(),
             throttle: Throttle::NEW,
+            elected_at: None,
             next: 0,
             next_read: 0,
         }
@@ -66,6 +71,29 @@ impl ParkedFetches {
         if self.deadlines.remove(&(deadline, id)) {
             self.deadlines.insert((Instant::ORIGIN, id));
         }
+    }
+
+    /// Ends the long polls of followers: they cannot add the new partition to a request that is parked.
+    pub(super) fn on_elected(&mut self, now: Instant) {
+        if self.elected_at.replace(now) == Some(now) {
+            return;
+        }
+        let followers = self
+            .fetches
+            .values()
+            .filter(|it| it.sender.follower().is_some());
+        let connections: Vec<ConnectionId> = followers.map(|it| it.call.token.connection).collect();
+        for connection in connections {
+            self.hurry(connection);
+        }
+    }
+
+    /// Limits a follower's long poll to the time since the last election, which it may be about to learn of.
+    pub(super) fn follower_wait_ms_max(&self, now: Instant) -> u64 {
+        let elapsed = self
+            .elected_at
+            .and_then(|at| u64::try_from(now.since(at).as_millis()).ok());
+        elapsed.map_or(u64::MAX, |elapsed| elapsed.max(WAIT_AFTER_ELECTION_MS))
     }
 
     /// Numbers a new request.

@@ -367,6 +367,12 @@ impl SyncedMarks {
         self.syncing = Some(storage.submit(self.owner, FileOp::Sync { files, dirs }));
     }
 
+    /// Returns the whole content of the file, for a tool that replaces it while the broker is stopped.
+    #[must_use]
+    pub fn to_bytes(&self) -> Vec<u8> {
+        self.lines.iter().flat_map(encode).collect()
+    }
+
     /// Returns the file.
     #[must_use]
     pub const fn path(&self) -> &FilePath {

@@ -127,6 +127,11 @@ impl LogManager {
         Some((hint, entry.high_watermark))
     }
 
+    /// Returns, during startup, whether a partition has a directory.
+    pub(in crate::replica_manager) fn was_found(&self, name: &TopicPartition) -> bool {
+        self.found.has(&name.to_string())
+    }
+
     /// Clears everything that no partition has claimed, and starts the periodic tasks.
     pub(in crate::replica_manager) fn finish_loading(
         &mut self,

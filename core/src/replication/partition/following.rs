@@ -78,7 +78,10 @@ impl Partition {
                 }
             }
             ErrorCode::OffsetOutOfRange => self.set_stage(Stage::LeaderEnd),
-            // The leader is behind or ahead in metadata, moves, or has trouble: ask again after a while.
+            ErrorCode::UnknownLeaderEpoch | ErrorCode::NotLeaderOrFollower => {
+                self.await_leader(log)
+            }
+            // The leader is ahead in metadata, moves, or has trouble: ask again after a while.
             _ => self.pause_following(log),
         }
         self.settle(log, effects);
@@ -140,6 +143,18 @@ impl Partition {
     pub(super) fn pause_following(&mut self, log: &LogContext<'_>) {
         if let Role::Following(following) = &mut self.role {
             following.pause(log.now.instant, self.config.replica_fetch_backoff_ms);
+            following.tell_again();
+        }
+    }
+
+    /// Backs off exponentially: a new leader usually learns of its election within milliseconds of its followers.
+    fn await_leader(&mut self, log: &LogContext<'_>) {
+        if let Role::Following(following) = &mut self.role {
+            let pause = following
+                .early_pause_ms
+                .min(self.config.replica_fetch_backoff_ms);
+            following.early_pause_ms = pause.saturating_mul(2);
+            following.pause(log.now.instant, pause);
             following.tell_again();
         }
     }

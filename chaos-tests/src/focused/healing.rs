@@ -1,0 +1,128 @@
+//! Focused scenarios for replica repair and failure detection.
+
+use seedlog_sim::{
+    disk::{Damage, Survival},
+    history::Acks,
+    plan::{Fault, Glob, LinkFault},
+    random::Stream,
+    scenario::{Producers, Rule, Scenario},
+};
+
+/// Corrupts or removes one replica of `t0-0`, if the budget allows it.
+pub(crate) fn corrupt_replica(
+    scenario: Scenario,
+    node: usize,
+    at: u64,
+    stream: &mut Stream,
+) -> Scenario {
+    let down_ms = stream.magnitude(2..=500);
+    let fault = |damage, file| Fault::Damage {
+        node,
+        damage,
+        file: Glob::new(file),
+        down_ms,
+        clean: false,
+    };
+    let damage = *stream.pick(&[Damage::RemoveDirectory, Damage::Cut, Damage::Zero]);
+    // Without its epoch checkpoint, recovery reads the whole log.
+    scenario
+        .fault_at(at, fault(Damage::Zero, "t0-0/leader-epoch-checkpoint"))
+        .fault_at(at + 1, fault(damage, "t0-0/*.log"))
+}
+
+fn with_load(scenario: Scenario, rule: Rule) -> Scenario {
+    let producers = Producers {
+        pause_ms: (20, 100),
+        ..Producers::new(1, Acks::All)
+    };
+    scenario
+        .topic("t0", 1, rule)
+        .producers(producers)
+        .readers(1)
+}
+
+/// The repairing node, or another one, fails in the middle of a repair.
+pub(super) fn repair(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let rule = *stream.pick(&[Rule::Durable, Rule::Durable, Rule::Replicated]);
+    let scenario = with_load(scenario, rule)
+        .replication(3, *stream.pick(&[2, 3]))
+        .lasting_ms(10_000);
+    let victim = stream.index(3);
+    // Only a replica that stopped cleanly is still in the ELR when it finds the loss.
+    let mut scenario = if stream.one_in(2) {
+        let file = Glob::new("t0-0/*.log");
+        scenario.fault_at(
+            2_000,
+            Fault::Damage {
+                node: victim,
+                damage: Damage::RemoveDirectory,
+                file,
+                down_ms: 300,
+                clean: true,
+            },
+        )
+    } else {
+        corrupt_replica(scenario, victim, 3_000, stream)
+    };
+    for _ in 0..stream.below(4) {
+        let node = if stream.one_in(3) {
+            stream.index(3)
+        } else {
+            victim
+        };
+        let down_ms = stream.magnitude(1..=300);
+        let fault = match stream.below(3) {
+            0 => Fault::Crash { node, down_ms },
+            1 => Fault::PowerLoss {
+                node,
+                down_ms,
+                survival: Survival::Mixed,
+            },
+            _ => Fault::Link {
+                node,
+                fault: LinkFault::Stall { for_ms: 6_000 },
+            },
+        };
+        scenario = scenario.fault_at(3_000 + stream.magnitude(20..=1_000), fault);
+    }
+    scenario
+}
+
+/// The only replica of a partition is lost.
+pub(super) fn only_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let fault = Fault::Damage {
+        node: 0,
+        damage: Damage::RemoveDirectory,
+        file: Glob::new("t0-0/*.log"),
+        down_ms: stream.magnitude(1..=500),
+        clean: stream.one_in(2),
+    };
+    with_load(scenario, Rule::Durable)
+        .beyond_budget()
+        .lasting_ms(5_000)
+        .fault_at(3_000, fault)
+}
+
+/// Live nodes reset and refuse connections.
+pub(super) fn false_alarms(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = with_load(scenario, Rule::Durable)
+        .replication(3, 2)
+        .lasting_ms(10_000);
+    for round in 0..8 {
+        let (node, at) = (stream.index(3), 1_000 * round + stream.within(500..=1_400));
+        if round > 0 {
+            let fault = LinkFault::Refuse {
+                for_ms: stream.magnitude(10..=2_000),
+            };
+            scenario = scenario.fault_at(at - 1, Fault::Link { node, fault });
+        }
+        scenario = scenario.fault_at(
+            at,
+            Fault::Link {
+                node,
+                fault: LinkFault::Reset,
+            },
+        );
+    }
+    scenario
+}

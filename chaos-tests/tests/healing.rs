@@ -1,0 +1,276 @@
+//! Fast failover and replica repair, with the default timeouts.
+
+use seedlog_chaos_tests::seeds::{check, effective, events, seeds};
+use seedlog_sim::{
+    broker::today,
+    cluster::Cluster,
+    disk::{Damage, Survival},
+    history::Acks,
+    network::{Cut, Ends},
+    plan::{Aim, Fault, Glob, LinkFault},
+    random::Streams,
+    scenario::{Producers, Rule, Scenario},
+    workload::{Producer, ProducerProfile},
+};
+
+fn scenario(name: &str, brokers: usize) -> Scenario {
+    Scenario::new("healing", name)
+        .brokers(brokers)
+        .topic("orders", 3, Rule::Durable)
+        .replication(3, 2)
+        .producers(Producers {
+            pause_ms: (20, 60),
+            ..Producers::new(1, Acks::All)
+        })
+        .lasting_ms(15_000)
+}
+
+fn aimed(at: Aim, fault: Fault) -> Fault {
+    Fault::Aimed {
+        at,
+        fault: Box::new(fault),
+    }
+}
+
+/// Returns a running cluster with one producer per partition.
+fn loaded(brokers: usize, seed: u64) -> Cluster {
+    let scenario = scenario("loaded", brokers);
+    let mut cluster = scenario.cluster(seed, &today());
+    for (number, target) in (1..).zip(scenario.targets()) {
+        let profile = ProducerProfile {
+            targets: vec![target],
+            acks: Acks::All,
+            records: (1, 1),
+            padding: (0, 0),
+            pause_ms: (20, 50),
+            in_flight: 1,
+            request_timeout_ms: 3_000,
+            delivery_timeout_ms: 60_000,
+            retries: true,
+            by_id: false,
+        };
+        let stream = Streams::new(seed).numbered("producer", u64::from(number));
+        cluster.add_client(Box::new(Producer::new(number, brokers, profile, stream)));
+    }
+    assert!(commits_within(&mut cluster, 3_000));
+    cluster
+}
+
+/// Whether every partition commits more than the one record that may be in flight, and its retry.
+fn commits_within(cluster: &mut Cluster, millis: u64) -> bool {
+    let ghost = cluster.jury().ghost();
+    let before: Vec<_> = ghost
+        .places()
+        .all()
+        .map(|place| (place, ghost.committed_end(place)))
+        .collect();
+    let done = cluster.run(cluster.now().plus_millis(millis), |cluster| {
+        before
+            .iter()
+            .all(|(place, end)| cluster.jury().ghost().committed_end(*place) > end + 2)
+    });
+    let failed = &cluster.jury().findings().failed;
+    assert!(failed.is_empty(), "{failed:?}");
+    done
+}
+
+#[test]
+fn writes_resume_within_a_second_of_a_crash() {
+    for seed in seeds(3) {
+        for brokers in [3, 5] {
+            // One of them is the active controller.
+            for node in 0..brokers {
+                let mut cluster = loaded(brokers, seed);
+                cluster.strike(Fault::Crash {
+                    node,
+                    down_ms: 60_000,
+                });
+                assert!(
+                    commits_within(&mut cluster, 1_000),
+                    "seed {seed}, node {node} of {brokers}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn restarted_broker_does_not_wait_for_its_old_session() {
+    for seed in seeds(2) {
+        // After a restart of all, the election takes up to two election timeouts, and may be repeated.
+        for (nodes, down_ms, limit_ms) in [
+            (0..1, 1, 2_000),
+            (1..2, 1, 2_000),
+            (2..3, 1, 2_000),
+            (0..1, 300, 2_000),
+            (0..3, 10, 6_000),
+        ] {
+            let mut cluster = loaded(3, seed);
+            for node in nodes.clone() {
+                cluster.strike(Fault::Crash { node, down_ms });
+            }
+            assert!(
+                cluster.run(cluster.now().plus_millis(limit_ms), Cluster::all_ready),
+                "seed {seed}, nodes {nodes:?}"
+            );
+            assert!(commits_within(&mut cluster, 5_000));
+        }
+    }
+}
+
+#[test]
+fn silence_waits_for_the_session_timeout() {
+    let pause = Fault::Pause {
+        node: 0,
+        for_ms: 60_000,
+    };
+    let power_loss = Fault::PowerLoss {
+        node: 0,
+        down_ms: 60_000,
+        survival: Survival::Nothing,
+    };
+    for fault in [pause, power_loss] {
+        let mut cluster = loaded(3, 1);
+        cluster.strike(fault);
+        assert!(!commits_within(&mut cluster, 6_000));
+        assert!(commits_within(&mut cluster, 20_000));
+        assert_eq!(cluster.tally().events.get("node-down"), None);
+    }
+}
+
+/// Injects the faults 60 times in 24 s; returns the number of controller and partition leader elections.
+fn elections(seed: u64, faults: impl Fn(usize) -> Vec<Fault>) -> (u64, u64) {
+    let mut cluster = loaded(3, seed);
+    let before = cluster.tally().events;
+    for round in 0..60 {
+        for fault in faults(round) {
+            cluster.strike(fault);
+        }
+        cluster.run(cluster.now().plus_millis(400), |_| false);
+    }
+    assert!(commits_within(&mut cluster, 10_000));
+    let count = |name: &str| cluster.tally().events[name] - before[name];
+    (count("became-controller"), count("became-leader"))
+}
+
+const fn reset(node: usize) -> Fault {
+    Fault::Link {
+        node,
+        fault: LinkFault::Reset,
+    }
+}
+
+const fn refuse(node: usize, for_ms: u64) -> Fault {
+    Fault::Link {
+        node,
+        fault: LinkFault::Refuse { for_ms },
+    }
+}
+
+#[test]
+fn resets_refusals_and_one_way_links_alone_cause_no_election() {
+    let one_way = |round: usize| {
+        let cut = Cut {
+            from: Ends::Node(round % 3),
+            to: Ends::Nodes,
+            listener: None,
+        };
+        vec![Fault::Cut { cut, for_ms: 150 }, reset(round % 3)]
+    };
+    for seed in seeds(1) {
+        assert_eq!(elections(seed, |round| vec![reset(round % 3)]), (0, 0));
+        assert_eq!(
+            elections(seed, |round| vec![refuse(round % 3, 2_000)]),
+            (0, 0)
+        );
+        assert_eq!(elections(seed, one_way), (0, 0));
+    }
+}
+
+/// The worst case: a live node looks dead on every flap. Each node is deposed at most once per hold-down.
+#[test]
+fn flapping_listeners_cause_no_election_storm() {
+    for seed in seeds(1) {
+        for node in 0..3 {
+            let (controllers, leaders) = elections(seed, |_| vec![refuse(node, 200), reset(node)]);
+            assert!(
+                controllers <= 1 && (1..=3).contains(&leaders),
+                "seed {seed}: {controllers}, {leaders}"
+            );
+        }
+        let (controllers, leaders) = elections(seed, |_| {
+            [refuse(0, 200), reset(0)]
+                .map(|fault| aimed(Aim::Controller, fault))
+                .into()
+        });
+        assert!(
+            (1..=3).contains(&controllers) && leaders <= 9,
+            "seed {seed}: {controllers}, {leaders}"
+        );
+    }
+}
+
+/// The node can connect to the others, so its heartbeats arrive, but nothing can connect to it.
+#[test]
+fn node_that_only_refuses_inbound_connections_is_deposed_once() {
+    for node in 0..3 {
+        let (controllers, leaders) = elections(1, |_| vec![refuse(node, 500), reset(node)]);
+        assert!(controllers <= 1 && leaders <= 3, "{controllers}, {leaders}");
+    }
+}
+
+fn damage(node: usize, damage: Damage, clean: bool) -> Fault {
+    Fault::Damage {
+        node,
+        damage,
+        file: Glob::new("orders-0/*.log"),
+        down_ms: 100,
+        clean,
+    }
+}
+
+/// In the end no original replica is left, and every acknowledged record is.
+#[test]
+fn replicas_that_are_lost_in_turn_are_fetched_again() {
+    let scenario = scenario("replicas_that_are_lost_in_turn_are_fetched_again", 3)
+        .beyond_budget()
+        .fault_at(2_000, damage(0, Damage::RemoveDirectory, false))
+        .fault_at(5_000, damage(1, Damage::RemoveDirectory, true))
+        .fault_at(13_000, damage(2, Damage::RemoveDirectory, false));
+    let reports = check(1, &scenario);
+    assert_eq!(
+        events(&reports, "replica-repaired"),
+        3 * reports.len() as u64
+    );
+    assert_eq!(events(&reports, "leader-elected-uncleanly"), 0);
+    assert!(
+        reports
+            .iter()
+            .flat_map(|report| report.findings.allowed.keys())
+            .all(|what| !what.contains("record"))
+    );
+}
+
+#[test]
+fn last_replica_is_neither_discarded_nor_elected() {
+    let scenario = Scenario::new("healing", "last_replica_is_neither_discarded_nor_elected")
+        .topic("orders", 1, Rule::Durable)
+        .config("unclean.leader.election.enable", "true")
+        .producers(Producers::new(1, Acks::All))
+        .lasting_ms(5_000)
+        .beyond_budget()
+        .fault_at(2_000, damage(0, Damage::RemoveDirectory, true))
+        .fault_at(
+            4_000,
+            Fault::Crash {
+                node: 0,
+                down_ms: 10,
+            },
+        );
+    let reports = check(1, &scenario);
+    assert!(effective(&reports, "directory-lost") > 0);
+    assert_eq!(
+        events(&reports, "replica-set-aside") + events(&reports, "leader-elected-uncleanly"),
+        0
+    );
+}

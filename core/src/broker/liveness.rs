@@ -1,0 +1,156 @@
+//! Fast failover: which processes this node watches, and what follows from their death.
+//!
+//! Every node watches the quorum leader. Every voter also watches the unfenced brokers, so that a new active controller
+//! already knows which of them died with its predecessor.
+
+use std::collections::BTreeMap;
+
+use super::{Broker, BrokerConfig, Output};
+use crate::{
+    client::Address,
+    cluster::Cluster,
+    controller::Evidence,
+    event::Event,
+    ids::{NodeId, Offset},
+    peer::{DetectorOutput, FailureDetector, Target},
+    planted::Planted,
+    raft::Suspicion,
+    time::Instant,
+};
+
+/// A new controller ignores older verdicts: had they been right, its predecessor would have fenced the broker.
+const VERDICT_AGE_MS_MAX: u64 = 5_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Liveness {
+    pub(super) detector: FailureDetector,
+    suspicion: Option<Suspicion>,
+    /// The committed metadata offset and the quorum leader that the targets were derived from.
+    basis: (Offset, Option<NodeId>),
+    was_active_controller: bool,
+}
+
+impl Liveness {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let suspicion = self.suspicion.as_ref().map(Suspicion::deadline);
+        suspicion.into_iter().chain(self.detector.deadline()).min()
+    }
+}
+
+impl Broker {
+    pub(super) fn settle_liveness(&mut self) -> bool {
+        let Some(cluster) = self.cluster.as_deref_mut() else {
+            return false;
+        };
+        let (liveness, now) = (&mut self.liveness, self.now);
+        let basis = (cluster.raft().high_watermark(), cluster.raft().leader_id());
+        if std::mem::replace(&mut liveness.basis, basis) != basis {
+            liveness
+                .detector
+                .watch(now.instant, targets(&self.config, cluster));
+        } else if liveness
+            .detector
+            .deadline()
+            .is_some_and(|due| due <= now.instant)
+        {
+            liveness.detector.advance(now.instant);
+        }
+        let mut busy = false;
+        let is_active = cluster.is_active_controller();
+        if !std::mem::replace(&mut liveness.was_active_controller, is_active) && is_active {
+            for (node, epoch, since) in liveness.detector.dead() {
+                if let Some(epoch) =
+                    epoch.filter(|_| now.instant < since.plus_millis(VERDICT_AGE_MS_MAX))
+                {
+                    cluster.on_broker_failure(now, node, epoch, Evidence::Dead);
+                    busy = true;
+                }
+            }
+        }
+        if let Some(suspicion) = liveness
+            .suspicion
+            .take_if(|it| it.deadline() <= now.instant)
+        {
+            liveness.suspicion = cluster.act_on(now, &mut self.storage, suspicion);
+            busy = true;
+        }
+        while let Some(output) = self.liveness.detector.poll_output() {
+            busy = true;
+            match output {
+                DetectorOutput::Dial(connection, address) => self.outputs.push_back(Output::Dial {
+                    connection,
+                    host: address.host.to_string(),
+                    port: address.port,
+                    frame_bytes_max: 0,
+                }),
+                DetectorOutput::Close(connection) => {
+                    self.outputs.push_back(Output::Close { connection })
+                }
+                DetectorOutput::Reset(node, epoch) if self.config.planted.has(Planted::B132) => {
+                    self.on_evidence(node, epoch, Evidence::Dead)
+                }
+                DetectorOutput::Reset(node, epoch) => {
+                    self.on_evidence(node, epoch, Evidence::Reset)
+                }
+                DetectorOutput::Dead(node, epoch) => self.on_evidence(node, epoch, Evidence::Dead),
+            }
+        }
+        busy
+    }
+
+    fn on_evidence(&mut self, node: NodeId, broker_epoch: Option<i64>, evidence: Evidence) {
+        let cluster = self
+            .cluster
+            .as_deref_mut()
+            .expect("targets come from the cluster");
+        if let Some(epoch) = broker_epoch {
+            cluster.on_broker_failure(self.now, node, epoch, evidence);
+        }
+        if evidence == Evidence::Dead {
+            self.liveness.suspicion = cluster
+                .raft()
+                .suspect(self.now.instant, node)
+                .or(self.liveness.suspicion);
+            self.tell(Event::NodeDown { node });
+        }
+    }
+}
+
+fn targets(config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target> {
+    let is_voter = cluster.raft().voters().get(config.node_id).is_some();
+    let brokers = cluster
+        .image()
+        .brokers()
+        .values()
+        .filter(|broker| is_voter && !broker.fenced);
+    let nodes = brokers
+        .map(|broker| broker.id)
+        .chain(cluster.raft().leader_id());
+    nodes
+        .filter(|node| *node != config.node_id)
+        .filter_map(|node| {
+            let address = address(config, cluster, node)?;
+            let broker_epoch = cluster.image().broker(node).map(|broker| broker.epoch);
+            Some((
+                node,
+                Target {
+                    address,
+                    broker_epoch,
+                },
+            ))
+        })
+        .collect()
+}
+
+/// Prefers the controller listener, which client connection limits do not apply to.
+fn address(config: &BrokerConfig, cluster: &Cluster, node: NodeId) -> Option<Address> {
+    if cluster.raft().voters().get(node).is_some() {
+        return cluster.controller_address(node);
+    }
+    let endpoints = &cluster.image().broker(node)?.endpoints;
+    let named = endpoints
+        .iter()
+        .find(|endpoint| endpoint.name == config.inter_broker_listener());
+    let endpoint = named.or(endpoints.first())?;
+    Some(Address::new(&endpoint.host, endpoint.port))
+}

@@ -1,0 +1,135 @@
+//! `AssignReplicasToDirs` (KIP-858): a broker reports a replica as offline, or as usable again.
+//!
+//! An offline replica leaves the ISR and the ELR. Its directory id becomes one that no broker has registered, so it cannot be
+//! elected. Rejoining the ISR restores the id.
+
+use std::collections::BTreeSet;
+
+use super::{
+    Decision, DecisionContext,
+    brokers::check_broker_epoch,
+    election::Proposal,
+    topic_rules::{RuleReader, may_lead},
+};
+use crate::{
+    controller::{
+        features::Capability,
+        image::{BrokerImage, LOST_DIRECTORY, MetadataImage, NO_LEADER, offline_marker},
+        messages::{ErrorCode, own_uuid},
+        records::{PartitionChangeV1, Record},
+    },
+    ids::{NodeId, Uuid},
+    planted::Planted,
+    protocol::messages::{
+        AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData,
+        assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
+    },
+};
+
+pub(in crate::controller) fn assign_replicas_to_dirs(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    request: &AssignReplicasToDirsRequestData,
+) -> Decision<AssignReplicasToDirsResponseData> {
+    let mut reply = AssignReplicasToDirsResponseData::default();
+    if !image.supports(Capability::ReplicaRepair) {
+        return Decision::answer(reply.with_error_code(ErrorCode::UnsupportedVersion.code()));
+    }
+    let broker = match check_broker_epoch(image, NodeId(request.broker_id), request.broker_epoch) {
+        Ok(broker) => broker,
+        Err(error) => return Decision::answer(reply.with_error_code(error.code.code())),
+    };
+    let mut report = Report {
+        image,
+        context,
+        broker,
+        rules: RuleReader::new(image, context),
+        seen: BTreeSet::new(),
+        records: Vec::new(),
+    };
+    for directory in &request.directories {
+        let topics = directory.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                let index = partition.partition_index;
+                let result = report.assign(own_uuid(topic.topic_id), index, own_uuid(directory.id));
+                PartitionData::default()
+                    .with_partition_index(index)
+                    .with_error_code(result.err().map_or(0, ErrorCode::code))
+            });
+            TopicData::default()
+                .with_topic_id(topic.topic_id)
+                .with_partitions(partitions.collect())
+        });
+        reply.directories.push(
+            DirectoryData::default()
+                .with_id(directory.id)
+                .with_topics(topics.collect()),
+        );
+    }
+    Decision {
+        records: report.records,
+        reply,
+    }
+}
+
+struct Report<'a> {
+    image: &'a MetadataImage,
+    context: &'a DecisionContext<'a>,
+    broker: &'a BrokerImage,
+    rules: RuleReader<'a>,
+    seen: BTreeSet<(Uuid, i32)>,
+    records: Vec<Record>,
+}
+
+impl Report<'_> {
+    fn assign(&mut self, topic_id: Uuid, index: i32, directory: Uuid) -> Result<(), ErrorCode> {
+        let broker = self.broker;
+        let topic = self
+            .image
+            .topic_by_id(topic_id)
+            .ok_or(ErrorCode::UnknownTopicId)?;
+        let mut partition = topic
+            .partition(index)
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?
+            .clone();
+        let position = partition.replicas.iter().position(|id| *id == broker.id);
+        let assigned = position
+            .and_then(|at| partition.directories.get_mut(at))
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if !self.seen.insert((topic_id, index)) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let (is_offline, has_leader) = (directory == LOST_DIRECTORY, partition.leader != NO_LEADER);
+        if is_offline && (has_leader || broker.is_online(*assigned)) {
+            *assigned = broker
+                .log_dirs
+                .first()
+                .copied()
+                .map_or(LOST_DIRECTORY, offline_marker);
+        } else if !is_offline && !broker.log_dirs.contains(&directory) {
+            return Err(ErrorCode::LogDirNotFound);
+        } else if *assigned == offline_marker(directory) {
+            *assigned = directory;
+        } else {
+            // In particular, an empty replica on a replaced disk must not become electable.
+            return Ok(());
+        }
+        let may_lead = |id| may_lead(self.image, self.context, &partition, id);
+        let proposal = Proposal {
+            restarted_uncleanly: (!self.context.planted.has(Planted::B131)).then_some(broker.id),
+            ..Proposal::new(&partition, self.rules.of(topic), &may_lead)
+        };
+        let mut change = proposal
+            .decide(topic_id, index)
+            .unwrap_or_else(|| PartitionChangeV1::none(topic_id, index));
+        if is_offline && has_leader {
+            // A new leader epoch voids the progress that the replica has reported, including fetches still in flight.
+            change.leader.get_or_insert(partition.leader);
+        }
+        change
+            .directories
+            .get_or_insert_with(|| partition.directories.clone());
+        self.records.push(change.into());
+        Ok(())
+    }
+}

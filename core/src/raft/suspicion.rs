@@ -1,0 +1,111 @@
+//! An early election when the leader's process appears to have died.
+//!
+//! Suspicion only starts pre-votes. Voters that still hear the leader reject them, so a wrong guess changes no epoch.
+
+use super::{Phase, Raft, config::RaftContext, refusal::Refusal, role::Role};
+use crate::{
+    ids::{Epoch, NodeId},
+    time::Instant,
+};
+
+/// The interval between retries. Voters start one round apart, in the order of their ids, to avoid a split vote.
+const ROUND_MS: u64 = 50;
+/// After this many rounds the ordinary timeouts apply.
+const ROUNDS: usize = 20;
+
+/// The suspected leader of one epoch. The host keeps it and calls [`Raft::act_on`] at its deadline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Suspicion {
+    leader: NodeId,
+    epoch: Epoch,
+    round: usize,
+    due: Instant,
+}
+
+impl Suspicion {
+    pub(crate) const fn deadline(&self) -> Instant {
+        self.due
+    }
+}
+
+impl Raft {
+    /// Returns `None` unless `node` is the leader.
+    pub(crate) fn suspect(&self, now: Instant, node: NodeId) -> Option<Suspicion> {
+        (self.leader_id() == Some(node)).then_some(Suspicion {
+            leader: node,
+            epoch: self.epoch,
+            round: 0,
+            due: now,
+        })
+    }
+
+    /// Runs one round, and returns the next unless the suspicion is over.
+    pub(crate) fn act_on(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        suspicion: Suspicion,
+    ) -> Option<Suspicion> {
+        let has_successor = self.epoch > suspicion.epoch && self.leader_id().is_some();
+        if has_successor
+            || suspicion.round == ROUNDS
+            || self.is_closing
+            || !matches!(self.phase, Phase::Running)
+        {
+            return None;
+        }
+        if !self.is_busy() {
+            let result = self.hasten_election(cx, suspicion);
+            self.finish(cx, result);
+        }
+        Some(Suspicion {
+            round: suspicion.round + 1,
+            due: cx.now.instant.plus_millis(ROUND_MS),
+            ..suspicion
+        })
+    }
+
+    fn hasten_election(
+        &mut self,
+        cx: &mut RaftContext<'_>,
+        suspicion: Suspicion,
+    ) -> Result<(), Refusal> {
+        let ids = self.voters.iter().map(|voter| voter.id);
+        let survivors: Vec<NodeId> = ids.filter(|id| *id != suspicion.leader).collect();
+        match &mut self.role {
+            Role::Follower { .. } => {
+                // From now on this voter grants pre-votes.
+                self.following.has_fetched = false;
+                if survivors
+                    .iter()
+                    .take(suspicion.round + 1)
+                    .any(|id| *id == self.local.key.id)
+                {
+                    return self.become_prospective(cx);
+                }
+            }
+            // A voter that rejected the pre-vote may have noticed the death since.
+            Role::Prospective { votes, .. } => {
+                let responses = survivors.iter().filter(|id| !votes.is_open(**id)).count();
+                if responses > votes.granted().len() {
+                    return self.become_prospective(cx);
+                }
+            }
+            // A split vote need not wait for the dead voter.
+            Role::Candidate { votes } if votes.is_open(suspicion.leader) => {
+                let mut without = votes.clone();
+                without.reject(suspicion.leader);
+                if without.are_lost(&self.voters) {
+                    *votes = without;
+                    self.on_election_lost(cx);
+                }
+            }
+            Role::Observer { leader: Some(_) } => self.enter(cx, Role::Observer { leader: None }),
+            Role::Candidate { .. }
+            | Role::Observer { leader: None }
+            | Role::Unattached { .. }
+            | Role::Leader(_)
+            | Role::Resigned => {}
+        }
+        Ok(())
+    }
+}

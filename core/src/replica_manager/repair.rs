@@ -1,0 +1,195 @@
+//! Repairs corrupt or missing replicas from their leaders.
+//!
+//! 1. The broker reports an offline log. The controller removes it from the ISR and ELR and starts a new leader epoch.
+//! 2. Once the metadata shows that, and another replica leads, the log is set aside and an empty one follows the leader.
+//!
+//! Without a leader nothing is set aside, since the log may be the last replica. If it opens after a restart, the broker
+//! withdraws the report. Each step follows from the log's state and the metadata, so a crash needs no record of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Env, ReplicaManager};
+use crate::{
+    controller::{
+        features::Capability,
+        image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, offline_marker},
+    },
+    event::{Event, OfflineReason},
+    ids::{Epoch, Uuid},
+    planted::Planted,
+    protocol::messages::{
+        AssignReplicasToDirsRequestData,
+        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+    },
+    replication::{PartitionState, SlotId},
+    time::Instant,
+};
+
+const REPORT_PARTITIONS_MAX: usize = 1_000;
+const RETRY_MS: u64 = 500;
+/// Per partition and process: a disk that keeps corrupting data must not fill up with replicas that were set aside.
+const REPAIRS_MAX: u8 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    /// Replicas whose state or metadata changed.
+    due: BTreeSet<SlotId>,
+    /// The last leader epoch in which each offline log can have fetched.
+    offline_in: BTreeMap<SlotId, Epoch>,
+    in_flight: Vec<SlotId>,
+    retry_at: Option<Instant>,
+    counts: BTreeMap<(Uuid, i32), u8>,
+}
+
+impl Repairs {
+    pub(super) fn review(&mut self, slot: SlotId) {
+        self.due.insert(slot);
+    }
+
+    pub(super) fn review_offline(&mut self) {
+        self.due.extend(self.offline_in.keys());
+    }
+
+    pub(super) fn forget(&mut self, slot: SlotId) {
+        self.due.remove(&slot);
+        self.offline_in.remove(&slot);
+    }
+
+    pub(super) const fn deadline(&self) -> Option<Instant> {
+        self.retry_at
+    }
+
+    pub(super) fn on_timeout(&mut self, now: Instant) {
+        self.retry_at.take_if(|at| *at <= now);
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// Assign the replica to this directory.
+    Report(Uuid),
+    Open,
+    SetAside,
+}
+
+impl ReplicaManager {
+    pub(crate) fn has_repair_work(&self) -> bool {
+        let repairs = &self.repairs;
+        !repairs.due.is_empty() && repairs.in_flight.is_empty() && repairs.retry_at.is_none()
+    }
+
+    /// Takes the next step for the replicas that changed. [`Self::on_reported`] must follow a returned request.
+    pub(crate) fn repair(&mut self, env: &mut Env<'_>) -> Option<AssignReplicasToDirsRequestData> {
+        let mut report: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
+        while self.repairs.in_flight.len() < REPORT_PARTITIONS_MAX
+            && let Some(slot) = self.repairs.due.pop_first()
+        {
+            let Some(partition) = self.partitions.get(slot) else {
+                continue;
+            };
+            let (topic_id, index) = (partition.topic_id(), partition.name().partition);
+            if self.logs.is_removing((topic_id, index)) {
+                continue;
+            }
+            let committed = env
+                .cluster()
+                .image()
+                .topic_by_id(topic_id)
+                .and_then(|topic| topic.partition(index));
+            match committed.and_then(|committed| self.next_step(env, slot, committed)) {
+                Some(Step::Report(directory)) => {
+                    let partitions = report
+                        .entry(directory)
+                        .or_default()
+                        .entry(topic_id)
+                        .or_default();
+                    partitions.push(PartitionData::default().with_partition_index(index));
+                    self.repairs.in_flight.push(slot);
+                }
+                Some(Step::Open) => self.logs.open_later(slot),
+                Some(Step::SetAside) => self.set_aside(env, slot),
+                None => {}
+            }
+        }
+        let directories = report.into_iter().map(|(directory, topics)| {
+            let topic = |(id, partitions): (Uuid, _)| {
+                TopicData::default()
+                    .with_topic_id(id.into())
+                    .with_partitions(partitions)
+            };
+            DirectoryData::default()
+                .with_id(directory.into())
+                .with_topics(topics.into_iter().map(topic).collect())
+        });
+        (!self.repairs.in_flight.is_empty()).then(|| {
+            AssignReplicasToDirsRequestData::default()
+                .with_broker_id(self.node_id.0)
+                .with_broker_epoch(env.cluster().broker_epoch().unwrap_or(-1))
+                .with_directories(directories.collect())
+        })
+    }
+
+    /// Ends a report. The result of an accepted one arrives in the metadata, which triggers the next review.
+    pub(crate) fn on_reported(&mut self, now: Instant, is_accepted: bool) {
+        let reported = std::mem::take(&mut self.repairs.in_flight);
+        if !is_accepted {
+            self.repairs.due.extend(reported);
+            self.repairs.retry_at = Some(now.plus_millis(RETRY_MS));
+        }
+    }
+
+    fn next_step(
+        &mut self,
+        env: &Env<'_>,
+        slot: SlotId,
+        committed: &PartitionImage,
+    ) -> Option<Step> {
+        let (cluster, node) = (env.cluster(), self.node_id);
+        let is_reported = committed.directory(node)? == offline_marker(cluster.directory());
+        let has_leader = committed.leader != NO_LEADER;
+        let reason = match self.partitions.get(slot)?.state() {
+            PartitionState::Offline(reason) => reason,
+            _ if !is_reported || has_leader => return None,
+            PartitionState::Closed => return Some(Step::Open),
+            PartitionState::Open => return Some(Step::Report(cluster.directory())),
+            PartitionState::Opening | PartitionState::Deleted => return None,
+        };
+        let offline_in = *self
+            .repairs
+            .offline_in
+            .entry(slot)
+            .or_insert(committed.leader_epoch);
+        if !cluster.image().supports(Capability::ReplicaRepair) {
+            return None;
+        }
+        if !is_reported || (has_leader && committed.leader_epoch == offline_in) {
+            return Some(Step::Report(LOST_DIRECTORY));
+        }
+        // After an I/O error the records are probably intact, and a new log would hit the same error.
+        let is_corrupt = !matches!(reason, OfflineReason::Fault(_));
+        (is_corrupt && (has_leader || env.io.planted.has(Planted::B130))).then_some(Step::SetAside)
+    }
+
+    fn set_aside(&mut self, env: &mut Env<'_>, slot: SlotId) {
+        let partition = self
+            .partitions
+            .get(slot)
+            .expect("the replica was just reviewed");
+        let (name, topic_id) = (partition.name().clone(), partition.topic_id());
+        let count = self
+            .repairs
+            .counts
+            .entry((topic_id, name.partition))
+            .or_default();
+        if *count == REPAIRS_MAX {
+            return;
+        }
+        *count += 1;
+        let directory = self.remove_replica(env, slot, "corrupt");
+        env.emit(Event::ReplicaSetAside {
+            partition: name,
+            topic_id,
+            directory,
+        });
+    }
+}

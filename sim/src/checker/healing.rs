@@ -1,0 +1,121 @@
+//! Healing: only a node that refused a connection is declared dead, an offline replica is not electable, and a corrupt replica
+//! is replaced unless it is the last one.
+
+use seedlog_core::{event::Event, ids::NodeId};
+
+use super::{Checker, Seen, Verdict};
+use crate::{ghost::Ghost, history::Place};
+
+#[derive(Debug, Default)]
+pub(super) struct Healing {
+    /// Judged at the node's next probe, when the model has read the same metadata.
+    set_aside: Vec<(usize, Place)>,
+}
+
+impl Checker for Healing {
+    fn name(&self) -> &'static str {
+        "Healing"
+    }
+
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        match *seen {
+            Seen::Event {
+                node,
+                event: Event::NodeDown { node: id },
+            } if ghost
+                .node(*id)
+                .is_some_and(|peer| !may_look_dead(ghost, node, peer)) =>
+            {
+                verdict.fail(
+                    "a node that accepts connections is not declared dead",
+                    format!("broker {} declared {id} dead", node + 1),
+                );
+            }
+            Seen::Event {
+                node,
+                event: Event::ReplicaSetAside { partition, .. },
+            } => {
+                self.set_aside
+                    .extend(ghost.places().place(partition).map(|place| (node, place)));
+            }
+            Seen::Probe { node, probe, .. } => {
+                let has = |ids: &[NodeId]| ids.iter().any(|id| ghost.node(*id) == Some(node));
+                let mut fail = |guarantee, place| {
+                    let (name, state) = (
+                        ghost.places().partition(place),
+                        ghost.committed_state(place),
+                    );
+                    verdict.fail(
+                        guarantee,
+                        format!("{name} on broker {}: {state:?}", node + 1),
+                    );
+                };
+                for (_, place) in self.set_aside.extract_if(.., |(by, _)| *by == node) {
+                    if ghost
+                        .committed_state(place)
+                        .is_some_and(|it| has(&it.isr) || has(&it.elr) || has(&it.last_known_elr))
+                    {
+                        fail(
+                            "a replica is set aside only after another one has taken over",
+                            place,
+                        );
+                    }
+                }
+                for place in probe
+                    .partitions
+                    .iter()
+                    .filter_map(|replica| replica.place.filter(|_| replica.offline))
+                {
+                    if ghost.is_listed_offline(node, place)
+                        && ghost
+                            .committed_state(place)
+                            .is_some_and(|it| has(&it.isr) || has(&it.elr))
+                    {
+                        fail(
+                            "an offline replica is in neither the ISR nor the ELR",
+                            place,
+                        );
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+        for place in ghost
+            .places()
+            .all()
+            .filter(|place| !ghost.places().is_gone(*place))
+        {
+            let Some(state) = ghost
+                .committed_state(place)
+                .filter(|it| ghost.node(it.leader).is_some())
+            else {
+                continue;
+            };
+            for node in state.replicas.iter().filter_map(|id| ghost.node(*id)) {
+                let is_running = ghost.health.of(node).running_since() < verdict.at()
+                    && !ghost.is_left_behind(node);
+                // The final read may be the first to hit corruption in an only replica.
+                if is_running && state.replicas.len() > 1 && ghost.is_offline_on(node, place) {
+                    let name = ghost.places().partition(place);
+                    verdict.fail(
+                        "an offline replica is repaired while its partition has a leader",
+                        format!("{name} on broker {}: {state:?}", node + 1),
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// A second reset may hit the reconnect, which then looks refused.
+fn may_look_dead(ghost: &Ghost, observer: usize, peer: usize) -> bool {
+    let peer = ghost.health.of(peer);
+    peer.has_refused || peer.resets + ghost.health.of(observer).resets > 1
+}
