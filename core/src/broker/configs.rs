@@ -2,7 +2,7 @@
 
 use super::{Broker, Output, Stage};
 use crate::{
-    config::topic_key,
+    config::{ConfigKey, Layers, OverrideMap, broker_key, topic_key},
     controller::{
         Capability,
         decide::is_internal_topic,
@@ -41,6 +41,25 @@ impl Broker {
             }
         }
         self.idle_configs = (topic.clone(), idle);
+    }
+
+    /// Names the static settings that dynamic configs override, and reports metadata changes from now on.
+    pub(super) fn start_reporting(&mut self) {
+        let cluster = self
+            .cluster
+            .as_deref_mut()
+            .expect("a running node has a cluster");
+        cluster.report_changes();
+        let (layers, none) = (cluster.layers(), OverrideMap::new());
+        let fixed = Layers::new(&self.fixed, &none, &none);
+        for name in self.fixed.values().keys() {
+            if broker_key(name).is_some_and(ConfigKey::is_applied_dynamically)
+                && layers.broker_value(name).text != fixed.broker_value(name).text
+            {
+                self.outputs
+                    .push_back(Output::Event(Event::SettingOverridden(name.clone())));
+            }
+        }
     }
 
     /// Tells the driver how many connections there may be, where that has changed.

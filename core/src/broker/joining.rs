@@ -142,6 +142,7 @@ impl Broker {
             || matches!(self.stage, Stage::Joining) && !self.config.is_broker()
         {
             self.stage = Stage::Running;
+            self.start_reporting();
             self.tell(Event::Ready);
         }
     }

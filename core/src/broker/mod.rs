@@ -25,6 +25,7 @@ mod liveness;
 mod probe;
 mod routing;
 mod starting;
+mod status;
 mod stopping;
 mod txn_links;
 
@@ -33,9 +34,11 @@ use std::collections::VecDeque;
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
+pub use status::{ReplicaStatus, Status};
 
 use self::{coordinating::Coordinators, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
+pub use crate::coordinator::GroupSummary;
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},

@@ -186,7 +186,7 @@ fn log_that_was_closed_for_a_stop_takes_nothing_that_comes_late() {
 #[test]
 fn config_that_does_nothing_is_named_when_it_is_set() {
     let mut host = Host::start(Disk::default(), 1, &[]);
-    let configs = [("flush.ms", "1000"), ("retention.ms", "1000")];
+    let configs = [("preallocate", "true"), ("retention.ms", "1000")];
     host.create_with("a", &configs);
     let named = |host: &Host| {
         let is_it = |event: &&Event| matches!(event, Event::ConfigWithoutEffect { .. });

@@ -6,6 +6,7 @@
 
 mod asking;
 mod boundary;
+mod changes;
 mod configs;
 mod controller_wire;
 mod envelopes;
@@ -107,6 +108,8 @@ pub(crate) struct Cluster {
     errands: Errands,
     features: FeatureUpdates,
     askers: BTreeMap<Ticket, Asker>,
+    /// The first offset whose changes are emitted as events.
+    reports_from: Offset,
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
     watch: Watch,
@@ -162,6 +165,7 @@ impl Cluster {
             features: FeatureUpdates::new(config, founding_id),
             askers: BTreeMap::new(),
             has_caught_up: false,
+            reports_from: Offset::MAX,
             next_ticket: 0,
             events: VecDeque::new(),
             watch: Watch::default(),

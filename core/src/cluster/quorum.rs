@@ -165,13 +165,14 @@ impl Cluster {
     }
 
     fn on_committed(&mut self, base_offset: Offset, records: &[Bytes]) -> Result<(), String> {
+        let records = decode(records)?;
+        self.report(base_offset, &records);
         let changes = if self.controller.leading_epoch().is_some() {
             let length = Offset::try_from(records.len()).unwrap_or(Offset::MAX);
             self.controller
                 .on_committed(base_offset.saturating_add(length))
         } else {
-            self.controller
-                .replay_committed(base_offset, &decode(records)?)
+            self.controller.replay_committed(base_offset, &records)
         };
         let changes =
             changes.map_err(|error| format!("cannot replay the metadata log: {error}"))?;

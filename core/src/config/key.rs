@@ -136,6 +136,11 @@ impl ConfigKey {
         self.honoured
     }
 
+    /// Returns whether a dynamic value has an effect. Per-broker configs describe listeners, which are only set up at startup.
+    pub(crate) const fn is_applied_dynamically(&self) -> bool {
+        self.honoured && matches!(self.update, UpdateMode::ClusterWide)
+    }
+
     /// Parses and checks `text`.
     ///
     /// # Errors

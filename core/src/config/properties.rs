@@ -21,9 +21,11 @@ pub struct Property {
 #[must_use]
 pub fn parse_properties(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();
+    // Java would make a byte order mark part of the first name. Concatenated files have one on later lines.
     let mut lines = text
-        .split('\n')
-        .map(|line| line.strip_suffix('\r').unwrap_or(line))
+        .lines()
+        .flat_map(|line| line.split('\r'))
+        .map(|line| line.trim_start_matches('\u{feff}'))
         .enumerate();
     while let Some((at, first)) = lines.next() {
         let first = first.trim_start_matches(is_blank);
@@ -95,22 +97,35 @@ fn push_unescaped(out: &mut String, character: char, rest: &mut Peekable<Chars<'
         Some('r') => out.push('\r'),
         Some('f') => out.push('\u{c}'),
         Some('u') => {
-            let digits: String = rest.clone().take(4).collect();
-            match u32::from_str_radix(&digits, 16)
-                .ok()
-                .and_then(char::from_u32)
-            {
-                Some(unescaped) if digits.chars().count() == 4 => {
+            let mut ahead = rest.clone();
+            match unicode_escape(&mut ahead) {
+                Some(unescaped) => {
                     out.push(unescaped);
-                    rest.nth(3);
+                    *rest = ahead;
                 }
                 // Java throws; here the text stays as it is, and the check of the setting shows it.
-                _ => out.push_str("\\u"),
+                None => out.push_str("\\u"),
             }
         }
         Some(other) => out.push(other),
         None => {}
     }
+}
+
+/// Reads the digits after `\u`, and the second escape of a surrogate pair.
+fn unicode_escape(rest: &mut Peekable<Chars<'_>>) -> Option<char> {
+    let unit = |rest: &mut Peekable<Chars<'_>>| {
+        let digits: String = rest.take(4).filter(char::is_ascii_hexdigit).collect();
+        u16::from_str_radix(&digits, 16)
+            .ok()
+            .filter(|_| digits.len() == 4)
+    };
+    let first = unit(rest)?;
+    char::from_u32(first.into()).or_else(|| {
+        rest.next_if_eq(&'\\')?;
+        rest.next_if_eq(&'u')?;
+        char::decode_utf16([first, unit(rest)?]).next()?.ok()
+    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::fmt;
 use super::{
     broker_keys::{broker_key, broker_keys},
     key::topic_key,
-    kind::ConfigError,
+    kind::{ConfigError, trim},
     layers::OverrideMap,
     rules::validate_broker_values,
     synonyms::{broker_config_group, topic_synonyms},
@@ -143,7 +143,11 @@ impl StaticConfig {
     pub fn new<I: IntoIterator<Item = (String, String)>>(
         settings: I,
     ) -> Result<Self, Vec<ConfigError>> {
-        let mut values: OverrideMap = settings.into_iter().collect();
+        // Kafka trims values of every type.
+        let mut values: OverrideMap = settings
+            .into_iter()
+            .map(|(name, value)| (name, trim(&value).to_owned()))
+            .collect();
         name_node_by_both_names(&mut values);
         let mut errors = Vec::new();
         for (name, value) in &values {
@@ -309,27 +313,9 @@ fn nearest_name(name: &str) -> Option<&'static str> {
         return None;
     }
     let best = broker_keys()
-        .map(|key| (distance(name, key.name()), key.name()))
+        .map(|key| (strsim::levenshtein(name, key.name()), key.name()))
         .min()?;
     (best.0 <= 2).then_some(best.1)
-}
-
-/// Counts the single-character edits between two names (Levenshtein).
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, left) in a.bytes().enumerate() {
-        let mut diagonal = i;
-        if let Some(first) = row.first_mut() {
-            *first = i + 1;
-        }
-        for (j, right) in b.bytes().enumerate() {
-            let above = row[j + 1];
-            let changed = diagonal + usize::from(left != right);
-            row[j + 1] = changed.min(above + 1).min(row[j] + 1);
-            diagonal = above;
-        }
-    }
-    row.last().copied().unwrap_or_default()
 }
 
 #[cfg(test)]

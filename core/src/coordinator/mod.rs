@@ -11,6 +11,7 @@ mod service;
 mod shard;
 mod txn;
 
+pub use self::group::GroupSummary;
 pub(crate) use self::{
     group::{group_error, txn_commit_error},
     guard::VerificationGuard,

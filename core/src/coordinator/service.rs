@@ -9,7 +9,7 @@ use std::{
 use super::{
     VerificationGuard,
     fan_out::{self, Order, Route},
-    group::GroupShard,
+    group::{GroupShard, GroupSummary},
     runtime::{Config, Request, Runtime},
     shard::{ReplyToken, Shard},
 };
@@ -82,6 +82,16 @@ impl GroupCoordinator {
             load_buffer_bytes: number("offsets.load.buffer.size"),
         };
         Self::with_config(config)
+    }
+
+    /// Returns the loaded groups that fit into `budget` bytes, and the number of the others.
+    pub(crate) fn summaries(&self, mut budget: usize) -> (Vec<GroupSummary>, usize) {
+        let mut summaries = Vec::new();
+        let shards = self.runtime.active_shards();
+        let omitted = shards
+            .map(|shard| shard.summarize(&mut budget, &mut summaries))
+            .sum();
+        (summaries, omitted)
     }
 }
 

@@ -30,7 +30,7 @@ pub(super) fn slots(
         .collect()
 }
 
-/// Responds once the logs are open. Offline replicas are left out, and the volume's size is reported as unknown.
+/// Responds once the logs are open. Offline replicas are left out.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -62,9 +62,13 @@ pub(super) fn execute(
         .iter()
         .find_map(|name| layers.broker_value(name).text)
         .unwrap_or_default();
-    let result = DescribeLogDirsResult::default()
+    let mut result = DescribeLogDirsResult::default()
         .with_log_dir(path.into())
         .with_topics(topics.collect());
+    if let Some((total, usable)) = frontend.volume.filter(|_| call.version >= 4) {
+        result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
+        result.usable_bytes = i64::try_from(usable).unwrap_or(i64::MAX);
+    }
     frontend.answer(
         services,
         call,

@@ -85,6 +85,8 @@ pub(crate) struct Frontend {
     producer_ids: producer_ids::ProducerIds,
     fetches: fetch::ParkedFetches,
     session_ids: SessionIds,
+    /// The total and usable bytes of the log directory's volume, if the driver reports them.
+    pub(crate) volume: Option<(u64, u64)>,
     lookups: list_offsets::PendingLookups,
     deletes: delete_records::PendingDeletes,
     peers: quorum::PeerRequests,
@@ -118,6 +120,7 @@ impl Frontend {
             producer_ids: producer_ids::ProducerIds::default(),
             fetches: fetch::ParkedFetches::new(session_slots, memory.reads()),
             session_ids,
+            volume: None,
             lookups: list_offsets::PendingLookups::default(),
             deletes: delete_records::PendingDeletes::default(),
             peers: quorum::PeerRequests::default(),

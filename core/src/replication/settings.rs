@@ -20,7 +20,7 @@ pub struct TopicSettings {
     pub rule: FlushRule,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
-    /// `flush.messages`: records after which a `replicated` log is flushed without anybody waiting for it.
+    /// `flush.messages`: the number of unflushed records at which a `replicated` log is fsynced.
     pub flush_messages: i64,
     /// `flush.ms`: the age of unflushed records after which a `replicated` log is flushed.
     pub flush_ms: i64,

@@ -71,6 +71,7 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::TransactionRejected { .. } => "transaction-rejected",
         Event::CoordinatorWanted { .. } => "coordinator-wanted",
         Event::ConfigWithoutEffect { .. } => "config-without-effect",
+        Event::FlushIntervalElapsed(_) => "flush-by-time",
         Event::DiskFull { .. } => "disk-full",
         Event::ReplicaSetAside { .. } => "replica-set-aside",
         Event::NodeDown { .. } => "node-down",

@@ -310,6 +310,9 @@ fn other_event(event: &Event, names: &Names) -> Entry {
         | Event::IsrProposed { .. }
         | Event::CleanShutdown { .. }
         | Event::FutureTimestamp { .. }
+        | Event::MetadataChanged(_)
+        | Event::SettingOverridden(_)
+        | Event::FlushIntervalElapsed(_)
         | Event::ConfigWithoutEffect { .. }
         | Event::ConnectionRefused { .. } => Entry::new(Kind::Detail, names.describe(event)),
         _ => {

@@ -35,6 +35,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("queued.max.request.bytes", Long, Some("-1"), Any, ReadOnly, "Bytes of partly received requests and pending Produce requests before reading stops; -1 for half of seedlog.memory.budget.bytes."),
     key("queued.max.requests", Int, Some("500"), AtLeast(1), ReadOnly, "Requests held at once before reading stops.").without_effect(),
     key("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long this node waits for a peer's response.").without_effect(),
+    key("seedlog.http.listener", String, None, Any, ReadOnly, "HOST:PORT of the HTTP listener for metrics, health checks and the status page.").internal(),
     key("seedlog.memory.budget.bytes", Long, Some("268435456"), AtLeast(1_048_576), ReadOnly, "Memory for requests, responses, disk reads and tail caches, over all connections and partitions.").internal(),
     known("socket.connection.setup.timeout.max.ms", Long, Some("30000"), Any, ReadOnly),
     known("socket.connection.setup.timeout.ms", Long, Some("10000"), Any, ReadOnly),

@@ -102,9 +102,10 @@ fn add_partitions(
         );
         return Err(ApiError::new(ErrorCode::InvalidReplicaAssignment, message));
     }
-    // Kafka fails with nothing but this code once its batch is full.
+    // Kafka returns this code once its batch is full.
     if usize::try_from(additional).unwrap_or(usize::MAX) > room {
-        return Err(ApiError::bare(ErrorCode::UnknownServerError));
+        let message = format!("One request can add at most {RECORDS_PER_REQUEST_MAX} partitions.");
+        return Err(ApiError::new(ErrorCode::UnknownServerError, message));
     }
     let factor = topic
         .partitions()

@@ -49,7 +49,7 @@ pub fn create_topics(
     }
     let settings = context.settings(image);
     if partitions_asked_for(&wanted, settings.num_partitions) > PARTITIONS_PER_REQUEST_MAX {
-        let message = "Excessively large number of partitions per request.";
+        let message = "Excessively large number of partitions per request. The limit is 10000.";
         return refuse_all(request, &ApiError::new(ErrorCode::PolicyViolation, message));
     }
     let mut creation = Creation {

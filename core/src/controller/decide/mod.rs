@@ -79,7 +79,7 @@ use crate::{
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
 /// What a request that would lead to more is answered.
-pub const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation.";
+pub const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.";
 
 /// So many entries of one answer say in words what is wrong: the words are longer than what names an entry in a request.
 pub const MESSAGES_PER_ANSWER_MAX: usize = 1_000;

@@ -21,6 +21,7 @@ mod records;
 mod responses;
 mod settings;
 mod step;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod timers;
@@ -30,6 +31,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
 pub(super) use self::consumer::Matcher;
+pub use self::summary::GroupSummary;
 use self::{
     loader::Loader,
     membership::Membership,

@@ -86,6 +86,13 @@ impl<S: Shard> Hosted<S> {
         self.deadline
     }
 
+    pub(super) const fn active(&self) -> Option<&S> {
+        match &self.state {
+            State::Active(shard, _) => Some(shard),
+            _ => None,
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         match &self.state {
             State::Active(shard, _) => shard.bytes(),

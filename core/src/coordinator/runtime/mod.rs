@@ -159,6 +159,10 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    pub(super) fn active_shards(&self) -> impl Iterator<Item = &S> {
+        self.shards.values().filter_map(|shard| shard.active())
+    }
+
     pub(super) fn poll_reply(&mut self) -> Option<Reply> {
         self.resources.replies.pop_front()
     }

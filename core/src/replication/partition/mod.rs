@@ -3,6 +3,7 @@
 mod appending;
 mod compacting;
 mod duty;
+mod flush_interval;
 mod following;
 mod leading;
 mod removal;
@@ -15,6 +16,7 @@ pub use duty::PartitionDuty;
 
 use std::sync::Arc;
 
+use self::flush_interval::FlushInterval;
 use super::{
     Effects, ForeignFolder, LeaderAssignment, Leadership, ParkedAcks, ReplicationConfig,
     TopicIdPartition, TopicSettings, following::Following,
@@ -26,7 +28,7 @@ use crate::{
         FlushMark, FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId,
         ReadOutcome, ReadRequest,
     },
-    planted::{Planted, PlantedSet},
+    planted::Planted,
     storage::Completion,
     time::{Instant, Timestamp},
 };
@@ -82,6 +84,7 @@ pub struct Partition {
     awaits_watermark: bool,
     /// The partition epoch in which another leader was last asked for, and when.
     handed_over: Option<(i32, Instant)>,
+    flush_interval: FlushInterval,
     parked: ParkedAcks,
     closing: bool,
     /// The log was asked to close: a clean stop vouches for its end, and nothing may come behind it.
@@ -124,6 +127,7 @@ impl Partition {
             checkpointed: 0,
             awaits_watermark: false,
             handed_over: None,
+            flush_interval: FlushInterval::default(),
             parked: ParkedAcks::default(),
             closing: false,
             is_sealed: false,
@@ -219,11 +223,15 @@ impl Partition {
 
     /// Adds what must be synced for all written records to be durable.
     pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<FlushMark> {
-        self.log.flush_set(set)
+        let mark = self.log.flush_set(set);
+        let end = mark.map(|_| self.log.written_end());
+        self.flush_interval.on_submitted(end);
+        mark
     }
 
     /// Takes note of a sync that covered a flush set.
     pub fn on_flushed(&mut self, log: &mut LogContext<'_>, mark: FlushMark, effects: &mut Effects) {
+        self.flush_interval.on_flushed();
         self.log.flush_done(log, mark);
         self.settle(log, effects);
     }
@@ -240,7 +248,7 @@ impl Partition {
             leadership.weaken_rule();
         }
         self.settings = settings;
-        effects.dirty |= durable;
+        effects.dirty |= durable || FlushInterval::is_full(&self.log, &self.settings);
     }
 
     /// Takes what the controller has committed about the partition's leader and replicas. What is older than what is known,
@@ -359,6 +367,9 @@ impl Partition {
             effects.synced |= synced > before;
             effects.dirty |= self.log.is_emptying() && self.log.needs_flush();
         }
+        let now = log.now.instant;
+        self.flush_interval
+            .poll(&self.name, &self.log, &self.settings, now, effects);
         effects.dirty |= self.closing && self.log.needs_flush();
     }
 
@@ -463,16 +474,6 @@ impl Partition {
         self.log.settle_below(self.high_watermark);
         self.lower_watermark(effects);
         self.take_role(log, effects);
-    }
-
-    /// Returns up to where this copy counts: below, no promise rests on it that a crash could break.
-    fn counted(&self, planted: PlantedSet) -> Offset {
-        match self.settings.rule {
-            FlushRule::Durable if !planted.has(Planted::B33) && !self.skips_fsync => {
-                self.log.flushed_end()
-            }
-            FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
-        }
     }
 
     fn fail_all(&mut self, failure: AppendFailure, effects: &mut Effects) {

@@ -1,9 +1,10 @@
 //! What others may know of a partition.
 
-use super::{Partition, PartitionState, Role};
+use super::{FlushInterval, FlushRule, Partition, PartitionState, Role};
 use crate::{
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::Log,
+    planted::{Planted, PlantedSet},
     replication::{LeaderAssignment, Leadership, TopicSettings},
     time::Instant,
 };
@@ -93,6 +94,19 @@ impl Partition {
         self.assignment.replicas.contains(&node)
     }
 
+    /// Returns up to where this copy counts: below, no promise rests on it that a crash could break.
+    pub(super) fn counted(&self, planted: PlantedSet) -> Offset {
+        match self.settings.rule {
+            FlushRule::Durable if !planted.has(Planted::B33) && !self.skips_fsync => {
+                self.log.flushed_end()
+            }
+            FlushRule::Replicated if FlushInterval::is_full(&self.log, &self.settings) => {
+                self.log.flushed_end()
+            }
+            FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
+        }
+    }
+
     /// Returns when a timeout is next wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
@@ -101,7 +115,11 @@ impl Partition {
             Role::Leading(leadership) => leadership.deadline(self.config.replica_lag_time_max_ms),
             Role::Following(following) => following.retry_at,
         };
-        [self.log.deadline(), own].into_iter().flatten().min()
+        let flush = self.flush_interval.deadline(&self.settings);
+        [self.log.deadline(), own, flush]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Returns what the recovery-point checkpoint may say of this log: nothing past a cut that is about to be made.

@@ -157,8 +157,8 @@ fn refusals_carry_kafkas_codes_and_words() {
             "Replication factor must be larger than 0, or -1 to use the default value.".into(),
         ),
         (topic("t", 0, 1), 37, "Number of partitions was set to an invalid non-positive value.".into()),
-        (topic("t", 20_000, 1), 44, "Excessively large number of partitions per request.".into()),
-        (topic("t", 10_000, 1), 44, "Unable to perform excessively large batch operation.".into()),
+        (topic("t", 20_000, 1), 44, "Excessively large number of partitions per request. The limit is 10000.".into()),
+        (topic("t", 10_000, 1), 44, "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.".into()),
         (
             topic("__cluster_metadata", 1, 1),
             42,
@@ -499,7 +499,10 @@ fn partitions_can_only_be_added() {
         )
     );
     assert_eq!(grow(&mut desk, "nosuch", 3, None), (3, String::new()));
-    assert_eq!(grow(&mut desk, "t", i32::MAX, None), (-1, String::new()));
+    assert_eq!(
+        grow(&mut desk, "t", i32::MAX, None),
+        (-1, "One request can add at most 10000 partitions.".into())
+    );
     assert_eq!(
         grow(&mut desk, "t", 5, Some(&[&[1]])),
         (

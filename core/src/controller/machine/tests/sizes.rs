@@ -43,7 +43,7 @@ fn outcome(quorum: &mut Quorum) -> (i16, Option<String>) {
 fn request_that_no_batch_can_hold_is_refused_as_a_whole() {
     let mut quorum = Quorum::ready();
     let before = (quorum.end(), quorum.controller.committed().state_hash());
-    let message = "Unable to perform excessively large batch operation.".to_owned();
+    let message = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.".to_owned();
     let refused = (44, Some(message));
     let one_record = set_config("", &"n".repeat(300_000), "v");
     for request in [

@@ -21,7 +21,10 @@ use super::{
     records::{CommittedOffset, Key},
     step::Step,
 };
-use crate::{controller::image::MetadataImage, ids::Uuid};
+use crate::{
+    controller::image::MetadataImage,
+    ids::{Offset, TopicName, TopicPartition, Uuid},
+};
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Offsets {
@@ -40,6 +43,16 @@ impl Offsets {
 
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    pub(super) fn committed(&self) -> impl Iterator<Item = (TopicPartition, Offset)> {
+        self.topics.iter().flat_map(|(topic, partitions)| {
+            let topic = TopicName::new(topic);
+            partitions.iter().map(move |(&partition, committed)| {
+                let topic = topic.clone();
+                (TopicPartition { topic, partition }, committed.offset)
+            })
+        })
     }
 
     pub(super) fn has_topic(&self, topic: &str) -> bool {

@@ -1,7 +1,12 @@
 //! What people and checkers want to know. Events carry no duty: a driver may drop them all.
 
-use std::fmt;
+mod metadata;
+mod reasons;
 
+pub use self::{
+    metadata::MetadataChange,
+    reasons::{OfflineReason, PayloadFault, StartReason},
+};
 use crate::{
     ids::{ConnectionId, Epoch, NodeId, Offset, TopicPartition, Uuid},
     protocol::{ApiKey, ErrorCode},
@@ -98,6 +103,12 @@ pub enum Event {
         /// Where the client is.
         client: std::net::IpAddr,
     },
+    /// The cluster's metadata changed.
+    MetadataChanged(MetadataChange),
+    /// A static setting, by name, has no effect because a dynamic config has a different value.
+    SettingOverridden(String),
+    /// A log is about to be fsynced because it has had unflushed records for `flush.ms`.
+    FlushIntervalElapsed(TopicPartition),
     /// A topic was given a config that this release does nothing with.
     ConfigWithoutEffect {
         /// The topic.
@@ -408,67 +419,4 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
-}
-
-/// Why a partition went offline.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum OfflineReason {
-    /// Bytes below the synced mark fail their check.
-    Damaged,
-    /// A file below the synced mark is missing or short.
-    Missing,
-    /// The storage failed.
-    Fault(StorageFault),
-}
-
-impl fmt::Display for OfflineReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged => f.write_str("fsynced data is corrupt"),
-            Self::Missing => f.write_str("fsynced data is missing"),
-            Self::Fault(fault) => fault.fmt(f),
-        }
-    }
-}
-
-/// Why a follower does not take what its leader sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PayloadFault {
-    /// The bytes are no whole batch, or its checksum does not fit.
-    #[error("invalid batch at offset {at}")]
-    Invalid {
-        /// Where the batch should have been.
-        at: Offset,
-    },
-    /// A batch does not continue the log.
-    #[error("batch starts at offset {found}, expected {expected}")]
-    Unordered {
-        /// The log end.
-        expected: Offset,
-        /// The batch's base offset.
-        found: Offset,
-    },
-    /// A batch is of an epoch that cannot stand here.
-    #[error("unexpected leader epoch {found} at offset {at}")]
-    Epoch {
-        /// The batch's base offset.
-        at: Offset,
-        /// Its epoch.
-        found: Epoch,
-    },
-}
-
-/// Why a log start moved.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StartReason {
-    /// `retention.ms`.
-    RetentionTime,
-    /// `retention.bytes`.
-    RetentionSize,
-    /// A DeleteRecords request.
-    DeleteRecords,
-    /// The leader's log begins there.
-    LeaderLogStart,
-    /// A snapshot of the metadata took the place of its log's first records.
-    Snapshot,
 }

@@ -1,0 +1,150 @@
+//! A snapshot of a node for metrics and the status page.
+
+use std::sync::Arc;
+
+use super::{Broker, Stage};
+use crate::{
+    controller::image::{BrokerImage, TopicImage},
+    coordinator::GroupSummary,
+    ids::{NodeId, Offset, TopicPartition},
+    raft::RaftProbe,
+    replication::{Partition, PartitionState},
+};
+
+/// Bounds the names and offsets of the groups in one snapshot, and with them the size of a scrape.
+const GROUP_BYTES_MAX: usize = 4 << 20;
+
+/// A node and its view of the cluster.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// This node.
+    pub node_id: NodeId,
+    /// The cluster id, once it is known.
+    pub cluster_id: Option<String>,
+    /// See [`Broker::is_ready`].
+    pub is_ready: bool,
+    /// This node's replica of the metadata log.
+    pub quorum: RaftProbe,
+    /// The voters. The quorum leader also knows the log end of each one that has fetched from it.
+    pub voters: Vec<(NodeId, Option<Offset>)>,
+    /// All registered brokers.
+    pub brokers: Vec<BrokerImage>,
+    /// The name of the inter-broker listener; `None` on a controller-only node.
+    pub inter_broker_listener: Option<String>,
+    /// All topics by name, each with its `min.insync.replicas`.
+    pub topics: Vec<(Arc<TopicImage>, usize)>,
+    /// The replicas on this node.
+    pub replicas: Vec<ReplicaStatus>,
+    /// The groups that this node coordinates.
+    pub groups: Vec<GroupSummary>,
+    /// The number of further groups, which exceed the snapshot's size limit.
+    pub groups_omitted: usize,
+}
+
+/// A local replica. Its offsets and size are valid only if its state is [`PartitionState::Open`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReplicaStatus {
+    /// The partition.
+    pub name: TopicPartition,
+    /// The state of the log.
+    pub state: PartitionState,
+    /// Whether the replica is in the ISR.
+    pub is_in_sync: bool,
+    /// The log start offset.
+    pub start: Offset,
+    /// The log end offset.
+    pub end: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// The size of all segments.
+    pub bytes: u64,
+}
+
+impl Broker {
+    /// Returns whether a broker is running and unfenced, or a controller-only node knows the quorum leader.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        let (Stage::Running, Some(cluster)) = (&self.stage, &self.cluster) else {
+            return false;
+        };
+        if self.config.is_broker() {
+            cluster
+                .image()
+                .broker(self.config.node_id)
+                .is_some_and(BrokerImage::is_active)
+        } else {
+            cluster.raft().leader_id().is_some()
+        }
+    }
+
+    /// Sets the total and usable size of the log directory's volume, for DescribeLogDirs.
+    pub const fn set_volume(&mut self, total_bytes: u64, usable_bytes: u64) {
+        self.frontend.volume = Some((total_bytes, usable_bytes));
+    }
+
+    /// Takes a snapshot; `None` until the log directory has been read.
+    #[must_use]
+    pub fn status(&self) -> Option<Status> {
+        let cluster = self.cluster.as_deref()?;
+        let (image, raft) = (cluster.image(), cluster.raft());
+        let ends = raft.counted_ends();
+        let end_of = |id: NodeId| {
+            ends.iter()
+                .find(|(voter, _)| *voter == id)
+                .map(|(_, end)| *end)
+        };
+        let default_min_isr =
+            usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
+        let topics = image.topics().map(|topic| {
+            let own = image
+                .topic_configs(topic.name().as_str())
+                .get("min.insync.replicas");
+            let min_isr = own.and_then(|text| text.trim().parse().ok());
+            (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
+        });
+        let (groups, groups_omitted) = self.coordinators.groups.summaries(GROUP_BYTES_MAX);
+        let partitions = self
+            .replicas
+            .partitions()
+            .iter()
+            .map(|(_, partition)| partition);
+        Some(Status {
+            node_id: self.config.node_id,
+            cluster_id: image.cluster_id().map(str::to_owned),
+            is_ready: self.is_ready(),
+            quorum: raft.probe(),
+            voters: raft
+                .voters()
+                .iter()
+                .map(|voter| (voter.id, end_of(voter.id)))
+                .collect(),
+            brokers: image.brokers().values().cloned().collect(),
+            inter_broker_listener: self
+                .config
+                .is_broker()
+                .then(|| self.config.inter_broker_listener().to_owned()),
+            topics: topics.collect(),
+            replicas: partitions
+                .filter(|partition| partition.state() != PartitionState::Deleted)
+                .map(replica)
+                .collect(),
+            groups,
+            groups_omitted,
+        })
+    }
+}
+
+fn replica(partition: &Partition) -> ReplicaStatus {
+    let (log, assignment) = (partition.log(), partition.assignment());
+    ReplicaStatus {
+        name: partition.name().clone(),
+        state: partition.state(),
+        is_in_sync: assignment.isr.contains(&assignment.local),
+        start: log.start(),
+        end: log.end(),
+        high_watermark: partition.high_watermark(),
+        bytes: log.size_bytes(),
+    }
+}

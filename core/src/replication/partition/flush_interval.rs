@@ -1,0 +1,70 @@
+//! `flush.messages` and `flush.ms` under the flush policy `replicated`.
+
+use crate::{
+    event::Event,
+    ids::{Offset, TopicPartition},
+    log::Log,
+    replication::{Effects, FlushRule, TopicSettings},
+    time::Instant,
+};
+
+/// Decides when a log is fsynced although its policy does not fsync every write.
+#[derive(Debug, Default)]
+pub(super) struct FlushInterval {
+    /// When the oldest record was written that no fsync covers, finished or in flight.
+    oldest: Option<Instant>,
+    /// `flush.ms` has elapsed, and the log waits for the next group commit.
+    is_elapsed: bool,
+    /// The end of the records that the fsync in flight covers.
+    in_flight: Option<Offset>,
+}
+
+impl FlushInterval {
+    /// Returns whether `flush.messages` records are unflushed. As in Kafka, acknowledgements then wait for the fsync.
+    pub(super) fn is_full(log: &Log, settings: &TopicSettings) -> bool {
+        log.written_end() - log.flushed_end() >= settings.flush_messages
+    }
+
+    /// Requests an fsync if one is due.
+    pub(super) fn poll(
+        &mut self,
+        name: &TopicPartition,
+        log: &Log,
+        settings: &TopicSettings,
+        now: Instant,
+        effects: &mut Effects,
+    ) {
+        let covered = self.in_flight.unwrap_or_else(|| log.flushed_end());
+        if settings.rule == FlushRule::Durable || !log.is_open() || log.written_end() <= covered {
+            self.oldest = None;
+            return;
+        }
+        self.oldest.get_or_insert(now);
+        effects.dirty |= self.in_flight.is_none() && Self::is_full(log, settings);
+        if self.deadline(settings).is_some_and(|due| due <= now) {
+            self.is_elapsed = true;
+            effects.dirty = true;
+            effects
+                .events
+                .push(Event::FlushIntervalElapsed(name.clone()));
+        }
+    }
+
+    /// Notes that a group commit has taken the log's records up to `end`, or found nothing to fsync.
+    pub(super) fn on_submitted(&mut self, end: Option<Offset>) {
+        *self = Self {
+            in_flight: end,
+            ..Self::default()
+        };
+    }
+
+    pub(super) const fn on_flushed(&mut self) {
+        self.in_flight = None;
+    }
+
+    pub(super) fn deadline(&self, settings: &TopicSettings) -> Option<Instant> {
+        let oldest = self.oldest.filter(|_| !self.is_elapsed)?;
+        let due = oldest.plus_millis(u64::try_from(settings.flush_ms).unwrap_or(0));
+        (due != Instant::NEVER).then_some(due)
+    }
+}
