@@ -10,6 +10,7 @@ pub mod config;
 pub mod files;
 pub mod logging;
 mod machine;
+mod monitor;
 mod node;
 pub mod shard;
 mod signals;

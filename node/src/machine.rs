@@ -13,6 +13,11 @@ pub trait Machine {
     /// Takes one input.
     fn handle(&mut self, now: Now, input: Input);
 
+    /// Returns the broker, if the machine is one. Metrics and health checks need it.
+    fn as_broker(&mut self) -> Option<&mut seedlog_core::broker::Broker> {
+        None
+    }
+
     /// Hands out the oldest output that was not handed out yet.
     fn poll_output(&mut self) -> Option<Output>;
 
@@ -28,6 +33,10 @@ pub trait Machine {
 impl Machine for seedlog_core::broker::Broker {
     fn handle(&mut self, now: Now, input: Input) {
         Self::handle(self, now, input);
+    }
+
+    fn as_broker(&mut self) -> Option<&mut Self> {
+        Some(self)
     }
 
     fn poll_output(&mut self) -> Option<Output> {

@@ -19,6 +19,7 @@ use crate::{
     files::LogDirError,
     logging,
     machine::Machine,
+    monitor::Monitor,
     shard::{Exit, Ground, Observer, Stop, serve},
 };
 
@@ -54,7 +55,7 @@ pub fn run<M: Machine + 'static>(
     stop: Stop,
 ) -> Result<Exit, StartError> {
     for note in &config.notes {
-        tracing::warn!("{note}");
+        tracing::warn!("{}", logging::escaped(note));
     }
     let sockets = config.bind()?;
     let line = match bootstrap(&config.broker_config(&sockets)) {
@@ -92,7 +93,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         nodes_in_process,
     } = bound;
     let broker_config = config.broker_config(&sockets);
-    let ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
+    let mut ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
     let identity = draw_identity().map_err(StartError::Random)?;
     tracing::info!(
         node = broker_config.node_id.0,
@@ -100,6 +101,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         log_dirs = ?config.log_dirs,
         "starting"
     );
+    ground.monitor = Monitor::start(config.bind_http()?).map_err(StartError::Loop)?;
     let machine = make(broker_config, identity, clock.now());
     serve(
         ground,
@@ -125,11 +127,10 @@ pub(crate) fn bootstrap(config: &BrokerConfig) -> (bool, String) {
     (first.is_some(), address.unwrap_or_default())
 }
 
-/// Logs events, and says once that the node is ready.
+/// Reports once that the node is ready.
 fn observer(ready: impl FnOnce() + 'static) -> Observer {
     let mut ready = Some(ready);
     Box::new(move |event| {
-        logging::log(event);
         if *event == Event::Ready
             && let Some(ready) = ready.take()
         {

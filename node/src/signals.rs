@@ -1,8 +1,10 @@
 //! The signals that ask a process to stop.
 
 use std::{
+    fs,
     future::poll_fn,
     io,
+    process::Command,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
@@ -12,21 +14,21 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// SIGTERM, SIGINT, and SIGHUP: a terminal that closes asks for the same.
 #[derive(Debug)]
 pub(crate) struct StopSignals {
-    kinds: [Signal; 3],
+    kinds: Vec<Signal>,
     last: Option<Instant>,
 }
 
 impl StopSignals {
     /// Takes over what these signals do to this process.
     pub(crate) fn listen() -> io::Result<Self> {
-        Ok(Self {
-            kinds: [
-                signal(SignalKind::terminate())?,
-                signal(SignalKind::interrupt())?,
-                signal(SignalKind::hangup())?,
-            ],
-            last: None,
-        })
+        let mut kinds = vec![
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::interrupt())?,
+        ];
+        if !is_hangup_ignored() {
+            kinds.push(signal(SignalKind::hangup())?);
+        }
+        Ok(Self { kinds, last: None })
     }
 
     /// Waits for the next wish to stop.
@@ -47,6 +49,19 @@ impl StopSignals {
             }
         }
         Poll::Pending
+    }
+}
+
+/// Returns whether the process was started with SIGHUP ignored, as by `nohup`. Calling `sigaction` would need unsafe code.
+fn is_hangup_ignored() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    match status.lines().find_map(|line| line.strip_prefix("SigIgn:")) {
+        Some(mask) => u128::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1),
+        // Without procfs: a child inherits an ignored signal, and then survives it.
+        None => Command::new("/bin/sh")
+            .args(["-c", "kill -HUP $$"])
+            .status()
+            .is_ok_and(|status| status.success()),
     }
 }
 

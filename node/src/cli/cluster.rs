@@ -16,11 +16,12 @@ use seedlog_core::{
     ids::{NodeId, TopicName},
     time::Timestamp,
 };
+use serde_json::Value;
 
 use super::{
     balance,
     bootstrap::{Bootstrap, CommandError, Session, block_on, unexpected},
-    features,
+    features, json,
     output::{complain, escaped},
 };
 
@@ -44,7 +45,7 @@ pub(super) enum ClusterCommand {
     /// Works for a dead broker too, if its partitions have leaders. Interrupting the command does not stop the moves.
     Decommission(balance::DecommissionArgs),
     /// Show the supported and finalized feature levels of each live broker
-    Features(StatusArgs),
+    Features(features::ShowArgs),
     /// Finalize a rolling upgrade: raise every feature to its highest supported level
     ///
     /// Run this once every node runs the new release. It enables that release's features and cannot be undone: older releases can no
@@ -52,9 +53,15 @@ pub(super) enum ClusterCommand {
     Upgrade(features::UpgradeArgs),
 }
 
-/// Options of `seedlog cluster status` and `seedlog cluster features`.
+/// Options of `seedlog cluster status`.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
+    /// Exit with status 1 if a broker is fenced, a voter is unresponsive, or a partition is under-replicated or offline
+    #[arg(long)]
+    check: bool,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
@@ -64,7 +71,7 @@ pub(super) fn run(command: &ClusterCommand) -> ExitCode {
         ClusterCommand::Status(args) => block_on(status(args)),
         ClusterCommand::Rebalance(args) => block_on(balance::rebalance(args)),
         ClusterCommand::Decommission(args) => block_on(balance::decommission(args)),
-        ClusterCommand::Features(args) => block_on(features::show(&args.bootstrap)),
+        ClusterCommand::Features(args) => block_on(features::show(args)),
         ClusterCommand::Upgrade(args) => block_on(features::upgrade(args)),
     };
     match result {
@@ -92,18 +99,120 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     };
     let needed = min_in_sync(&mut session, &cluster).await?;
     // It may be a while before the quorum answers, or is given up.
-    write_brokers(&mut io::stdout().lock(), &brokers)?;
+    let head = if args.json {
+        Ok(())
+    } else {
+        write_brokers(&mut io::stdout().lock(), &brokers)
+    };
     let quorum = quorum(&mut session, args.bootstrap.patience_ms()).await;
-    let mut out = io::stdout().lock();
-    match &quorum {
-        Ok(quorum) => write_quorum(&mut out, quorum)?,
-        Err(_) => writeln!(
-            out,
-            "Quorum: no answer; brokers and partitions are shown as they were last known"
-        )?,
+    let report = Report {
+        brokers,
+        quorum: quorum.as_ref().ok(),
+        cluster,
+        needed,
+    };
+    let problems = report.problems();
+    let written = head.and_then(|()| match args.json {
+        true => json::print(report.document(&problems)),
+        false => report.write(&mut io::stdout().lock()),
+    });
+    // A closed standard output must not hide the verdict.
+    quorum?;
+    if args.check && !problems.is_empty() {
+        return Err(CommandError::Said(
+            format!("the cluster is unhealthy: {}", problems.join("; ")).into(),
+        ));
     }
-    write_partitions(&mut out, &cluster, &needed)?;
-    quorum.map(|_| ())
+    Ok(written?)
+}
+
+/// A voter that has not fetched for this long is unresponsive.
+const VOTER_SILENCE_MS: i64 = 5_000;
+
+struct Report<'a> {
+    brokers: BrokersStatus,
+    quorum: Option<&'a QuorumStatus>,
+    cluster: Cluster,
+    needed: BTreeMap<TopicName, usize>,
+}
+
+impl Report<'_> {
+    fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        match self.quorum {
+            Some(quorum) => write_quorum(out, quorum)?,
+            None => writeln!(
+                out,
+                "Quorum: no answer; brokers and partitions are shown as they were last known"
+            )?,
+        }
+        write_partitions(out, &self.cluster, &self.needed)
+    }
+
+    fn partitions(
+        &self,
+    ) -> impl Iterator<Item = (&TopicName, i32, &PartitionMetadata, Vec<&'static str>)> {
+        self.cluster.topics.iter().flat_map(|(name, topic)| {
+            let needed = self.needed.get(name).copied().unwrap_or(1);
+            topic
+                .partitions
+                .iter()
+                .map(move |(index, partition)| (name, *index, partition, lacks(partition, needed)))
+        })
+    }
+
+    fn problems(&self) -> Vec<String> {
+        let fenced = self
+            .brokers
+            .brokers
+            .iter()
+            .filter(|broker| broker.is_fenced);
+        let mut problems: Vec<String> = fenced
+            .map(|broker| format!("broker {} is fenced", broker.id))
+            .collect();
+        if let Some(quorum) = self.quorum {
+            // The leader reports its clock as its own last fetch.
+            let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);
+            let now = quorum.voters.iter().map(fetched).max().unwrap_or_default();
+            let silent = quorum
+                .voters
+                .iter()
+                .filter(|voter| now.saturating_sub(fetched(voter)) > VOTER_SILENCE_MS);
+            problems.extend(silent.map(|voter| format!("voter {} is unresponsive", voter.id)));
+        } else {
+            problems.push("the quorum does not respond".to_owned());
+        }
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for problem in self.partitions().flat_map(|(.., problems)| problems) {
+            *counts.entry(problem).or_default() += 1;
+        }
+        problems.extend(
+            counts
+                .iter()
+                .map(|(problem, count)| format!("partitions {problem}: {count}")),
+        );
+        problems
+    }
+
+    fn document(&self, problems: &[String]) -> Value {
+        let unhealthy = self
+            .partitions()
+            .filter(|(.., problems)| !problems.is_empty());
+        let unhealthy = unhealthy.map(|(topic, index, partition, problems)| {
+            let mut document = json::partition(index, partition);
+            document["topic"] = topic.as_str().into();
+            document["problems"] = problems.into();
+            document
+        });
+        serde_json::json!({
+            "cluster_id": self.brokers.cluster_id,
+            "healthy": problems.is_empty(),
+            "problems": problems,
+            "brokers": self.brokers.brokers.iter().map(json::broker).collect::<Value>(),
+            "quorum": self.quorum.map(json::quorum),
+            "partition_count": self.partitions().count(),
+            "unhealthy_partitions": unhealthy.collect::<Value>(),
+        })
+    }
 }
 
 /// Asks for the quorum, of brokers that have answered other questions.

@@ -11,8 +11,19 @@ use seedlog_core::{
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
     extended_session::ExtendedSession,
+    json,
     output::{cell, print, print_table},
 };
+
+/// Options of `seedlog cluster features`.
+#[derive(Debug, clap::Args)]
+pub(super) struct ShowArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
 
 /// Options of `seedlog cluster upgrade`.
 #[derive(Debug, clap::Args)]
@@ -33,9 +44,15 @@ async fn describe(
     }
 }
 
-pub(super) async fn show(bootstrap: &Bootstrap) -> Result<(), CommandError> {
+pub(super) async fn show(args: &ShowArgs) -> Result<(), CommandError> {
+    let brokers = describe(&mut ExtendedSession::new(&args.bootstrap)?).await?;
+    if args.json {
+        return Ok(json::print(
+            brokers.iter().map(json::features).collect::<Vec<_>>(),
+        )?);
+    }
     let mut rows = Vec::new();
-    for (broker, features) in describe(&mut ExtendedSession::new(bootstrap)?).await? {
+    for (broker, features) in brokers {
         if features.supported.is_empty() {
             rows.push([
                 broker.to_string(),

@@ -14,6 +14,7 @@ mod dev;
 mod extended_session;
 mod features;
 mod group;
+mod json;
 mod output;
 mod produce;
 mod recover;
@@ -42,7 +43,7 @@ enum Command {
   seedlog dev
   seedlog dev --brokers 3 --listen 127.0.0.1:0 --data /tmp/three")]
     Dev(DevArgs),
-    /// Run a broker from a Kafka server.properties file
+    /// Run a broker from a Kafka server.properties file or KAFKA_* variables
     ///
     /// No format step is needed. Unknown properties are logged with the closest known name. Unsupported properties are rejected if
     /// ignoring them would be unsafe.
@@ -50,7 +51,7 @@ enum Command {
     /// Show cluster status and feature levels, and finalize an upgrade
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Create, list, describe and delete topics
+    /// Create, list, describe, alter and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     /// List, describe and delete consumer groups, and reset their offsets
@@ -92,6 +93,12 @@ pub struct DevArgs {
     /// The listen address; port 0 picks free ports. Further brokers, then the controllers, use the following ports
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9092", value_parser = listen_address)]
     listen: String,
+    /// The address that clients are given, if they reach the broker by another name or a forwarded port; further brokers use the following ports
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = advertised_address)]
+    advertise: Option<String>,
+    /// Serve metrics, health checks and a status page on this address; further brokers use the following ports
+    #[arg(long, value_name = "HOST:PORT", value_parser = listen_address)]
+    http: Option<String>,
     /// The data directory; delete it to start empty
     #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_folder)]
     data: String,
@@ -100,9 +107,9 @@ pub struct DevArgs {
 /// Options of `seedlog start`.
 #[derive(Debug, clap::Args)]
 pub struct StartArgs {
-    /// The configuration file, with Kafka's property names
+    /// The configuration file, with Kafka's property names [default: KAFKA_* variables, as in Kafka's container image]
     #[arg(long, value_name = "FILE")]
-    config: PathBuf,
+    config: Option<PathBuf>,
     /// A property that overrides the file; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE")]
     overrides: Vec<String>,
@@ -121,6 +128,15 @@ fn listen_address(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Completes `HOST[:PORT]`. Port 0 advertises the bound port.
+fn advertised_address(text: &str) -> Result<String, &'static str> {
+    let is_host = |host: &str| !host.is_empty() && !host.contains([',', '/', ' ']);
+    [text.to_owned(), format!("{text}:0")]
+        .into_iter()
+        .find(|address| split_host_port(address).is_some_and(|(host, _)| is_host(host)))
+        .ok_or("expected HOST or HOST:PORT, for example localhost:19092 or [::1]")
+}
+
 /// Checks that the name of a folder can be the value of `log.dirs`.
 fn data_folder(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
@@ -130,10 +146,18 @@ fn data_folder(text: &str) -> Result<String, &'static str> {
     Ok(text.to_owned())
 }
 
+/// Parses the arguments or exits. Clap echoes a bad argument raw, so the error comes from an escaped copy.
+fn parse() -> Cli {
+    Cli::try_parse().unwrap_or_else(|error| {
+        let escaped = std::env::args_os().map(|argument| output::escaped(argument.display()));
+        Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
+    })
+}
+
 /// Runs the command that the process was started with.
 #[must_use]
 pub fn main() -> ExitCode {
-    match Cli::parse().command {
+    match parse().command {
         Command::Dev(args) => dev::run(&args),
         Command::Start(args) => start::run(&args),
         Command::Cluster(command) => cluster::run(&command),

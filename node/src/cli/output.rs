@@ -5,6 +5,8 @@ use std::{
     io::{self, Write as _},
 };
 
+pub(super) use crate::logging::escaped;
+
 /// Writes an error to standard error.
 pub(super) fn complain(what: impl Display) {
     remark(format_args!("seedlog: {what}"));
@@ -56,19 +58,4 @@ pub(super) fn print_table<const N: usize>(
 /// Returns the table cell of a value that may be unknown.
 pub(super) fn cell(value: Option<impl Display>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
-}
-
-/// Escapes the characters with which a name could forge lines or columns, control the terminal or reorder text.
-pub(super) fn escaped(text: impl Display) -> String {
-    let mut safe = String::new();
-    for character in text.to_string().chars() {
-        if character.is_control()
-            || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-        {
-            safe.extend(character.escape_default());
-        } else {
-            safe.push(character);
-        }
-    }
-    safe
 }

@@ -7,17 +7,27 @@ use super::{
     output::{complain, remark},
 };
 use crate::{
-    config::NodeConfig,
+    config::{NodeConfig, ignored_variables},
     logging,
     node::{self, StartError},
     shard::{Exit, Stop},
 };
 
 pub(super) fn run(args: &StartArgs) -> ExitCode {
-    match NodeConfig::load(&args.config, &args.overrides) {
+    let loaded = match &args.config {
+        Some(file) => NodeConfig::load(file, &args.overrides).map(without_environment),
+        None => NodeConfig::from_environment(&args.overrides),
+    };
+    match loaded {
         Ok(config) => run_node(&config),
         Err(error) => refused(error),
     }
+}
+
+/// Adds a warning that names the `KAFKA_*` variables, if there are any.
+pub(super) fn without_environment(mut config: NodeConfig) -> NodeConfig {
+    config.notes.extend(ignored_variables());
+    config
 }
 
 /// Runs a node until it ends.

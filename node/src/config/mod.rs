@@ -14,7 +14,7 @@ use std::{
 
 use seedlog_core::{
     broker::{BrokerConfig, Listener, Voter},
-    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig, parse_properties},
+    config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     ids::NodeId,
     planted::PlantedSet,
     protocol::FrameLimits,
@@ -23,10 +23,16 @@ use seedlog_core::{
 use crate::shard::Limits;
 
 mod address;
+mod environment;
+mod file;
+mod http;
 mod listeners;
+mod providers;
 mod quorum;
+mod sources;
 mod unsupported;
 
+pub(crate) use environment::ignored_variables;
 pub(crate) use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
 use quorum::Roles;
@@ -87,7 +93,7 @@ pub struct Problems(Vec<String>);
 
 impl Problems {
     fn add(&mut self, problem: impl Into<String>) {
-        self.0.push(problem.into());
+        self.0.push(crate::logging::escaped(problem.into()));
     }
 
     /// Returns the reasons.
@@ -110,30 +116,6 @@ impl fmt::Display for Problems {
 }
 
 impl NodeConfig {
-    /// Reads a property file, then overrides of the form `NAME=VALUE`, which win.
-    ///
-    /// # Errors
-    ///
-    /// When the file cannot be read, or settings are refused.
-    pub fn load(file: &Path, overrides: &[String]) -> Result<Self, SettingsError> {
-        let text = std::fs::read(file).map_err(|cause| SettingsError::Unreadable {
-            path: file.to_owned(),
-            cause,
-        })?;
-        let text = String::from_utf8_lossy(&text);
-        let mut settings: Vec<(String, String)> = parse_properties(&text)
-            .into_iter()
-            .map(|property| (property.name, property.value))
-            .collect();
-        for text in overrides {
-            let (name, value) = text
-                .split_once('=')
-                .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
-            settings.push((name.trim().to_owned(), value.trim().to_owned()));
-        }
-        Self::from_settings(settings)
-    }
-
     /// Checks settings; of a name given more than once, the last value counts.
     ///
     /// # Errors
@@ -155,6 +137,7 @@ impl NodeConfig {
             }
         };
         unsupported::check(&settings, &mut problems);
+        http::check(&settings, &mut problems);
         let roles = Roles::read(&settings);
         let mut notes: Vec<String> = settings
             .findings()

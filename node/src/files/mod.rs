@@ -16,6 +16,7 @@ use std::{
     sync::Arc,
 };
 
+use prometheus_client::metrics::histogram::Histogram;
 use rustix::io::Errno;
 use seedlog_core::storage::{
     Completion, FileId, FileOp, FilePath, OpId, OpResult, StorageOp, WriteData,
@@ -43,6 +44,7 @@ pub(crate) use {
     descriptors::{OpenFile, descriptors_share},
     fault::fault,
     range::OpenRange,
+    reserve::Space,
     workers::Done,
 };
 
@@ -142,6 +144,16 @@ impl Files {
     /// Has the next write of records ask how full the disk is. To be called every second or so.
     pub(crate) const fn ask_for_space(&mut self) {
         self.reserve.ask_again();
+    }
+
+    /// Measures the volume of the log directory.
+    pub(crate) fn volume(&self) -> Option<Space> {
+        Space::of(self.table.dirs().first()?)
+    }
+
+    /// Records the duration of every fsync from now on.
+    pub(crate) fn time_fsyncs(&self, histogram: Histogram) {
+        self.workers.time_fsyncs(histogram);
     }
 
     /// Notes that clients depend on this thread from now on.

@@ -9,14 +9,14 @@ use seedlog_core::storage::LogDirId;
 
 /// How large a file system is, and how much of it this user may still fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Space {
-    pub(super) size: u64,
-    pub(super) free: u64,
+pub(crate) struct Space {
+    pub(crate) size: u64,
+    pub(crate) free: u64,
 }
 
 impl Space {
     /// Asks the file system of a folder; `None` when it cannot tell.
-    fn of(dir: &Path) -> Option<Self> {
+    pub(super) fn of(dir: &Path) -> Option<Self> {
         let found = rustix::fs::statvfs(dir).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         let space = Self {

@@ -5,11 +5,13 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
     thread,
+    time::Instant,
 };
 
 use bytes::Bytes;
+use prometheus_client::metrics::histogram::Histogram;
 use seedlog_core::{
     ids::ConnectionId,
     storage::{Completion, FileId, OpId, OpResult, StorageFault},
@@ -81,6 +83,7 @@ pub(crate) struct Workers {
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
+    fsyncs: OnceLock<Histogram>,
     done: UnboundedSender<Done>,
 }
 
@@ -91,9 +94,14 @@ impl Workers {
             shared: Arc::new(Shared {
                 queue: Mutex::default(),
                 wake: Condvar::new(),
+                fsyncs: OnceLock::new(),
                 done,
             }),
         }
+    }
+
+    pub(super) fn time_fsyncs(&self, histogram: Histogram) {
+        self.shared.fsyncs.get_or_init(|| histogram);
     }
 
     /// Hands over jobs.
@@ -216,6 +224,8 @@ impl Shared {
     }
 
     fn perform(&self, job: Job) {
+        let histogram = self.fsyncs.get().filter(|_| job.kind() == Kind::Sync);
+        let timer = histogram.map(|histogram| (histogram, Instant::now()));
         let done = match job {
             Job::SyncFile(set, file) => set.end(file.sync_data()),
             Job::SyncPlace(set, place) => set.end(place.sync()),
@@ -246,6 +256,9 @@ impl Shared {
                 None
             }
         };
+        if let Some((histogram, start)) = timer {
+            histogram.observe(start.elapsed().as_secs_f64());
+        }
         if let Some(done) = done {
             // The receiver is gone only when the shard is; nobody waits then.
             let _ = self.done.send(done);

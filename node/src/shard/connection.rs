@@ -297,6 +297,9 @@ impl<M: Machine> Shard<M> {
 
     /// Queues a frame; it leaves at the end of the turn.
     pub(super) fn on_send(&mut self, id: ConnectionId, frame: Frame) {
+        if let Some(recorder) = &mut self.monitor.recorder {
+            recorder.on_send(self.clock.instant(), id, &frame);
+        }
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };

@@ -23,6 +23,7 @@ use crate::{
     clock::Clock,
     files::{Done, Files, LogDirError, descriptors_share},
     machine::Machine,
+    monitor::Monitor,
 };
 
 mod accept;
@@ -32,9 +33,11 @@ mod dial;
 mod glance;
 mod inbound;
 mod memory;
+mod monitoring;
 mod outbound;
 mod put_off;
 mod tasks;
+mod throttle;
 
 pub(crate) use buffers::{Buffers, READ_BYTES};
 use connection::Connection;
@@ -42,6 +45,7 @@ use dial::Dials;
 use memory::RequestMemory;
 use put_off::PutOff;
 pub use tasks::{Exit, Stop};
+use throttle::Throttle;
 
 /// What a shard needs to know before its machine runs.
 #[derive(Clone, Debug)]
@@ -79,6 +83,7 @@ impl Default for Limits {
 /// Log directories that are locked, and sockets that are bound: what can fail before a machine is made.
 #[derive(Debug)]
 pub struct Ground {
+    pub(crate) monitor: Monitor,
     files: Files,
     done: UnboundedReceiver<Done>,
     listeners: Vec<TcpListener>,
@@ -106,6 +111,7 @@ impl Ground {
         let (sender, done) = unbounded_channel();
         let files = Files::open(log_dirs, share, sender)?;
         Ok(Self {
+            monitor: Monitor::default(),
             files,
             done,
             listeners,
@@ -135,6 +141,7 @@ pub fn serve<M: Machine + 'static>(
         .enable_time()
         .build()?;
     let Ground {
+        monitor,
         files,
         done,
         listeners,
@@ -166,6 +173,7 @@ pub fn serve<M: Machine + 'static>(
         put_off: PutOff::default(),
         later: None,
         observer,
+        monitor,
         stopped: false,
         fatal: None,
         timer: None,
@@ -215,6 +223,7 @@ struct Shard<M> {
     /// Goes on with what was put off.
     later: Option<Waker>,
     observer: Observer,
+    monitor: Monitor,
     stopped: bool,
     fatal: Option<String>,
     timer: Option<Waker>,
@@ -224,25 +233,6 @@ struct Shard<M> {
     longest_turn: Duration,
     /// Holds back log lines that strangers could otherwise fill a disk with.
     refusals: Throttle,
-}
-
-/// Lets one log line a second through, and counts the others.
-#[derive(Debug, Default)]
-struct Throttle {
-    next: Instant,
-    held_back: u64,
-}
-
-impl Throttle {
-    /// Returns how many lines were held back before this one, `None` to hold back this one too.
-    fn admit(&mut self, now: Instant) -> Option<u64> {
-        if now < self.next {
-            self.held_back += 1;
-            return None;
-        }
-        self.next = now.plus_millis(1000);
-        Some(std::mem::take(&mut self.held_back))
-    }
 }
 
 impl<M: Machine> Shard<M> {
@@ -262,6 +252,7 @@ impl<M: Machine> Shard<M> {
             waker.wake();
         }
         let took = self.clock.instant().since(begin);
+        self.monitor.on_turn(took);
         if took > self.longest_turn {
             self.longest_turn = took;
             if took >= SLOW_TURN {
@@ -307,6 +298,9 @@ impl<M: Machine> Shard<M> {
 
     /// Feeds one input and carries out what it brings about.
     fn feed(&mut self, input: Input) {
+        if let Some(recorder) = &mut self.monitor.recorder {
+            recorder.on_input(self.now.instant, &input);
+        }
         self.machine.handle(self.now, input);
         self.carry_out();
     }
@@ -437,6 +431,7 @@ impl<M: Machine> Shard<M> {
         if *event == Event::Ready {
             self.files.begin_service();
         }
+        self.monitor.on_event(self.now.instant, event);
         (self.observer)(event);
     }
 

@@ -18,13 +18,13 @@ use tokio::{
     time::{Sleep, sleep_until},
 };
 
-use super::{Shard, accept::accept, dial::dial};
+use super::{Shard, accept::accept, dial::dial, monitoring::serve_queries};
 use crate::{files::Done, machine::Machine, signals::StopSignals};
 
 /// Where the wish to stop comes from. The first asks for an orderly stop, the second ends it at once.
 #[derive(Debug, Default)]
 pub enum Stop {
-    /// SIGTERM, SIGINT and SIGHUP.
+    /// SIGTERM, SIGINT and, unless the process inherited it as ignored, SIGHUP.
     #[default]
     Signals,
     /// Messages of this channel.
@@ -64,6 +64,8 @@ pub(super) async fn run<M: Machine + 'static>(
     spawn_local(put_off(Rc::clone(&shard)));
     spawn_local(dial(Rc::clone(&shard)));
     spawn_local(sweep(Rc::clone(&shard)));
+    spawn_local(serve_queries(Rc::clone(&shard)));
+    shard.borrow_mut().start_monitoring();
     shard.borrow_mut().turn(Shard::carry_out);
 
     let mut asked = false;
@@ -235,6 +237,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
             shard.files.shrink();
         }
         shard.files.ask_for_space();
+        shard.tick_monitoring();
         shard.turn(Shard::drop_silent);
     }
 }

@@ -6,9 +6,9 @@ use std::process::ExitCode;
 
 use super::{
     DevArgs,
-    start::{refused, run_node},
+    start::{refused, run_node, without_environment},
 };
-use crate::config::{NodeConfig, SettingsError};
+use crate::config::{NodeConfig, SettingsError, split_host_port};
 
 pub(super) fn run(args: &DevArgs) -> ExitCode {
     if let Err(problem) = several::check_folder(&args.data, args.brokers) {
@@ -30,5 +30,38 @@ fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
         ("group.initial.rebalance.delay.ms", "0".to_owned()),
         ("log.dirs", args.data.clone()),
     ];
-    NodeConfig::from_settings(settings.map(|(name, value)| (name.to_owned(), value)))
+    with_addresses(args, 0, settings.into())
+}
+
+/// Adds `--advertise` and `--http` to the settings of the broker at `index`.
+fn with_addresses(
+    args: &DevArgs,
+    index: u16,
+    mut settings: Vec<(&str, String)>,
+) -> Result<NodeConfig, SettingsError> {
+    let own = |first: &Option<String>| match split_host_port(first.as_ref()?)? {
+        (host, 0) => Some(format!("{host}:0")),
+        (host, port) => Some(format!("{host}:{}", u32::from(port) + u32::from(index))),
+    };
+    settings.extend(own(&args.http).map(|address| ("seedlog.http.listener", address)));
+    if let Some(address) = own(&args.advertise) {
+        // The advertised address need not be reachable from here, so brokers get a listener of their own.
+        const INTERNAL: &str = "INTERNAL://127.0.0.1:0";
+        for (_, listeners) in settings.iter_mut().filter(|(name, _)| *name == "listeners") {
+            *listeners = format!("{listeners},{INTERNAL}");
+        }
+        let protocols = "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT";
+        settings.extend([
+            (
+                "advertised.listeners",
+                format!("PLAINTEXT://{address},{INTERNAL}"),
+            ),
+            ("listener.security.protocol.map", protocols.to_owned()),
+            ("inter.broker.listener.name", "INTERNAL".to_owned()),
+        ]);
+    }
+    let settings = settings
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value));
+    NodeConfig::from_settings(settings).map(without_environment)
 }

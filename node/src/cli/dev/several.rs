@@ -153,8 +153,7 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
         ("transaction.state.log.min.isr", in_sync.to_string()),
         ("min.insync.replicas", in_sync.to_string()),
     ];
-    let settings = settings.map(|(name, value)| (name.to_owned(), value));
-    Ok(NodeConfig::from_settings(settings)?)
+    Ok(super::with_addresses(args, number - 1, settings.into())?)
 }
 
 fn voter(broker: &BrokerConfig) -> Option<Voter> {

@@ -9,10 +9,12 @@ use seedlog_core::{
     client::{GroupDescription, MemberDescription, OffsetSpec},
     ids::TopicPartition,
 };
+use serde_json::Value;
 
 use super::{Names, queries::Queries, report};
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
+    json,
     output::{cell, print, print_table},
 };
 
@@ -25,6 +27,9 @@ pub(in crate::cli) struct DescribeArgs {
     /// Show members and their assignments instead of offsets
     #[arg(long)]
     members: bool,
+    /// Print JSON, with both offsets and members
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
 }
@@ -36,6 +41,17 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<bool, CommandError> {
         groups.extend(queries.groups().await?.into_keys());
     }
     let mut succeeded = true;
+    if args.json {
+        let mut documents = Vec::new();
+        for group in &groups {
+            match document(&mut queries, group).await {
+                Ok(document) => documents.push(document),
+                Err(error) => succeeded &= report(group, error)?,
+            }
+        }
+        json::print(documents)?;
+        return Ok(succeeded);
+    }
     for (index, group) in groups.iter().enumerate() {
         if index > 0 {
             print("")?;
@@ -45,6 +61,36 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<bool, CommandError> {
         }
     }
     Ok(succeeded)
+}
+
+async fn document(queries: &mut Queries<'_>, group: &str) -> Result<Value, CommandError> {
+    let description = queries.describe(group).await?;
+    let committed = queries.committed(group).await?;
+    let assigned = description
+        .members
+        .iter()
+        .flat_map(|member| &member.partitions);
+    let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
+    let ends = queries.log_offsets(&partitions, OffsetSpec::Latest).await?;
+    let offsets = partitions.iter().map(|partition| {
+        let (offset, end) = (committed.get(partition), ends.get(partition));
+        serde_json::json!({
+            "topic": partition.topic.as_str(),
+            "partition": partition.partition,
+            "committed_offset": offset,
+            "log_end_offset": end,
+            "lag": end.zip(offset).map(|(end, offset)| end.saturating_sub(*offset)),
+        })
+    });
+    Ok(serde_json::json!({
+        "group": group,
+        "type": description.group_type,
+        "state": description.state,
+        "assignor": description.assignor,
+        "coordinator": description.coordinator.0,
+        "members": description.members.iter().map(json::member).collect::<Value>(),
+        "offsets": offsets.collect::<Value>(),
+    }))
 }
 
 async fn describe(

@@ -16,6 +16,7 @@ use self::queries::Queries;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on},
     extended_session::ExtendedSession,
+    json,
     output::{cell, complain, print, print_table},
 };
 
@@ -59,6 +60,9 @@ impl Names {
 /// Options of `seedlog group list`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
+    /// Print JSON, with the fields of --long
+    #[arg(long)]
+    json: bool,
     /// Also show each group's type, protocol, state and total lag
     #[arg(short, long)]
     long: bool,
@@ -97,7 +101,7 @@ pub(super) fn run(command: &GroupCommand) -> ExitCode {
 async fn list(args: &ListArgs) -> Result<bool, CommandError> {
     let mut queries = Queries::new(&args.bootstrap)?;
     let groups = queries.groups().await?;
-    if !args.long {
+    if !args.long && !args.json {
         groups.keys().try_for_each(print)?;
         return Ok(true);
     }
@@ -118,14 +122,30 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
                 Some(i128::from(*ends.get(partition)?) - i128::from(*offset))
             });
             let lag = lags.sum::<Option<i128>>().filter(|_| !offsets.is_empty());
-            [
-                group,
-                listing.group_type,
-                listing.protocol_type,
-                listing.state,
-                cell(lag),
-            ]
+            (group, listing, lag)
         });
+    if args.json {
+        let documents = rows.map(|(group, listing, lag)| {
+            serde_json::json!({
+                "group": group,
+                "type": listing.group_type,
+                "protocol": listing.protocol_type,
+                "state": listing.state,
+                "lag": lag.and_then(|lag| i64::try_from(lag).ok()),
+            })
+        });
+        json::print(documents.collect::<Vec<_>>())?;
+        return Ok(true);
+    }
+    let rows = rows.map(|(group, listing, lag)| {
+        [
+            group,
+            listing.group_type,
+            listing.protocol_type,
+            listing.state,
+            cell(lag),
+        ]
+    });
     print_table(["GROUP", "TYPE", "PROTOCOL", "STATE", "LAG"], rows)?;
     Ok(true)
 }

@@ -44,6 +44,9 @@ pub(super) struct ProduceArgs {
     /// Split each line into key and value at the first occurrence of this text
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
+    /// End lines only at LF and keep every other byte; by default CR and CRLF end a line too
+    #[arg(long)]
+    raw: bool,
     /// A header for every record; repeatable
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE", value_parser = header)]
     headers: Vec<(String, String)>,
@@ -148,7 +151,7 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         next: 0,
         waiting: None,
     };
-    work.run(Lines::new(line_max)).await
+    work.run(Lines::new(line_max, args.raw)).await
 }
 
 impl Work<'_> {

@@ -1,4 +1,6 @@
-//! `seedlog topic`: create, list, describe and delete topics.
+//! `seedlog topic`: create, list, describe, alter and delete topics.
+
+mod alter;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,12 +14,14 @@ use seedlog_core::{
         AdminAnswer, AdminCall, ApiError, Cluster, ConfigEntry, ConfigResource, NewTopic,
         PartitionMetadata, TopicMetadata,
     },
+    config::topic_key,
     ids::{NodeId, TopicName},
     protocol::ErrorCode,
 };
 
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, unexpected},
+    json,
     output::{complain, escaped, print},
 };
 
@@ -35,6 +39,10 @@ pub(super) enum TopicCommand {
     List(ListArgs),
     /// Describe topics: partitions, leaders, replicas, ISR and configs
     Describe(DescribeArgs),
+    /// Change the configs of topics, or add partitions
+    #[command(after_help = "Example:
+  seedlog topic alter orders --partitions 12 --config retention.ms=3600000 --delete-config segment.ms")]
+    Alter(alter::AlterArgs),
     /// Delete topics and all their records
     Delete(DeleteArgs),
 }
@@ -95,6 +103,9 @@ pub(super) struct CreateArgs {
 /// Options of `seedlog topic list`.
 #[derive(Debug, clap::Args)]
 pub(super) struct ListArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
     /// Omit internal topics such as __consumer_offsets
     #[arg(long)]
     exclude_internal: bool,
@@ -105,6 +116,9 @@ pub(super) struct ListArgs {
 /// Options of `seedlog topic describe`.
 #[derive(Debug, clap::Args)]
 pub(super) struct DescribeArgs {
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     names: Names,
     #[command(flatten)]
@@ -139,6 +153,7 @@ pub(super) fn run(command: &TopicCommand) -> ExitCode {
             TopicCommand::Create(args) => create(args).await,
             TopicCommand::List(args) => list(args).await,
             TopicCommand::Describe(args) => describe(args).await,
+            TopicCommand::Alter(args) => alter::run(args).await,
             TopicCommand::Delete(args) => delete(args).await,
         }
     });
@@ -163,6 +178,7 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
         .map(|(name, value)| (name.clone(), Some(value.clone())))
         .collect();
     let names = args.names.required()?;
+    warn_without_effect(&args.configs);
     let topics = names.into_iter().map(|name| NewTopic {
         name,
         partitions: args.partitions,
@@ -202,17 +218,34 @@ async fn create(args: &CreateArgs) -> Result<bool, CommandError> {
     Ok(all)
 }
 
+fn warn_without_effect(configs: &[(String, String)]) {
+    for (name, _) in configs {
+        if topic_key(name).is_some_and(|key| !key.is_honoured()) {
+            complain(format_args!(
+                "warning: {name} has no effect on a Seedlog broker"
+            ));
+        }
+    }
+}
+
 async fn list(args: &ListArgs) -> Result<bool, CommandError> {
     let call = AdminCall::DescribeTopics { topics: None };
     let told = args.bootstrap.call(call).await?;
     let AdminAnswer::Cluster(cluster) = told.answer else {
         return Err(unexpected());
     };
-    let mut out = io::stdout().lock();
-    for (name, topic) in &cluster.topics {
-        if !(args.exclude_internal && topic.is_internal) {
-            writeln!(out, "{}", escaped(name))?;
-        }
+    let mut topics = cluster
+        .topics
+        .iter()
+        .filter(|(_, topic)| !(args.exclude_internal && topic.is_internal));
+    if args.json {
+        json::print(
+            topics
+                .map(|(name, topic)| json::topic(name, topic))
+                .collect::<Vec<_>>(),
+        )?;
+    } else {
+        topics.try_for_each(|(name, _)| print(name))?;
     }
     Ok(true)
 }
@@ -240,14 +273,16 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
             _ => return Err(unexpected()),
         }
     };
-    write_described(&mut io::stdout().lock(), &cluster, &configs)
+    write_described(&mut io::stdout().lock(), &cluster, &configs, args.json)
 }
 
 fn write_described(
     out: &mut impl Write,
     cluster: &Cluster,
     configs: &BTreeMap<ConfigResource, Result<Vec<ConfigEntry>, ApiError>>,
+    is_json: bool,
 ) -> Result<bool, CommandError> {
+    let mut documents = Vec::new();
     let mut all = true;
     for (name, topic) in &cluster.topics {
         if topic.error.is_error() {
@@ -265,12 +300,24 @@ fn write_described(
             }
             continue;
         }
-        let own = match configs.get(&ConfigResource::Topic(name.clone())) {
+        let configs = configs.get(&ConfigResource::Topic(name.clone()));
+        if is_json {
+            documents.push(json::described_topic(
+                name,
+                topic,
+                configs.and_then(|result| result.as_ref().ok()),
+            ));
+            continue;
+        }
+        let own = match configs {
             Some(Ok(entries)) => own_settings(entries),
             Some(Err(error)) => format!("({error})"),
             None => String::new(),
         };
         write_topic(out, &escaped(name), topic, &escaped(own))?;
+    }
+    if is_json {
+        json::print(documents)?;
     }
     Ok(all)
 }

@@ -1,9 +1,14 @@
 //! Structured logs on standard error, and the machine's events among them.
 
+mod escape;
+mod metadata;
+
 use std::io::IsTerminal;
 
 use seedlog_core::{event::Event, ids::NodeId};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt};
+
+pub(crate) use self::escape::{escaped, is_unprintable};
 
 /// Makes a panic end the process: a task that is gone while the others go on is a broker that is up and does not serve, and nobody
 /// would start it again.
@@ -110,6 +115,12 @@ pub fn log(event: &Event) {
             %client,
             "a client requested a coordinator for share groups, which are not supported"
         ),
+        Event::MetadataChanged(change) => metadata::log(change),
+        Event::SettingOverridden(name) => tracing::warn!(
+            config = name,
+            "static setting has no effect: a dynamic broker config overrides it; change that with kafka-configs"
+        ),
+        Event::FlushIntervalElapsed(partition) => tracing::trace!(%partition, "flush.ms elapsed"),
         Event::ConfigWithoutEffect { topic, name } => tracing::warn!(
             topic,
             config = name,
@@ -346,7 +357,7 @@ pub fn log(event: &Event) {
     }
 }
 
-fn ids(nodes: &[NodeId]) -> String {
+pub(crate) fn ids(nodes: &[NodeId]) -> String {
     let nodes: Vec<_> = nodes.iter().map(ToString::to_string).collect();
     nodes.join(",")
 }

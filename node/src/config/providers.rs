@@ -1,0 +1,74 @@
+//! `${provider:[path:]key}` placeholders, for the three config providers that Kafka ships (KIP-421).
+
+use std::{env, path::Path};
+
+use regex_lite::{Captures, Regex};
+use seedlog_core::config::OverrideMap;
+
+use super::{
+    Problems,
+    file::{read_properties, read_text},
+    items,
+};
+
+const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
+
+/// Replaces all placeholders, and removes the settings that declare providers. No message contains a resolved value.
+pub(super) fn resolve(
+    settings: &mut OverrideMap,
+    problems: &mut Problems,
+    notes: &mut Vec<String>,
+) {
+    let aliases = settings.remove("config.providers").unwrap_or_default();
+    let classes: OverrideMap = items(&aliases)
+        .filter_map(|alias| {
+            Some((
+                alias.to_owned(),
+                settings.remove(&format!("config.providers.{alias}.class"))?,
+            ))
+        })
+        .collect();
+    for (name, value) in settings
+        .iter_mut()
+        .filter(|(_, value)| value.contains("${"))
+    {
+        let placeholder =
+            Regex::new(r"\$\{([^}:]*):(?:([^}:]*):)?([^}]*)\}").expect("a valid pattern");
+        let resolved = placeholder.replace_all(value, |found: &Captures<'_>| {
+            let path = Path::new(found.get(2).map_or("", |path| path.as_str()));
+            let cause = match classes.get(&found[1]).map(|class| look_up(class.trim(), path, &found[3])) {
+                Some(Ok(value)) => return value,
+                Some(Err(cause)) => cause,
+                None if matches!(name.as_str(), "log.dirs" | "log.dir") => "config.providers does not declare its provider and class".to_owned(),
+                // It may be part of a password.
+                None => {
+                    notes.push(format!("{name} contains a placeholder of an undeclared config provider, and is used literally"));
+                    return found[0].to_owned();
+                }
+            };
+            problems.add(format!("{name}: cannot resolve {}: {cause}", &found[0]));
+            String::new()
+        });
+        *value = resolved.into_owned();
+    }
+}
+
+fn look_up(class: &str, path: &Path, key: &str) -> Result<String, String> {
+    match class.strip_prefix(PACKAGE) {
+        Some("EnvVarConfigProvider") => {
+            env::var(key).map_err(|_| "the variable is unset or not UTF-8".to_owned())
+        }
+        Some("FileConfigProvider") => {
+            let mut file =
+                read_properties(path, &mut Vec::new()).map_err(|error| error.to_string())?;
+            file.remove(key)
+                .ok_or_else(|| "the file has no such property".to_owned())
+        }
+        Some("DirectoryConfigProvider") => {
+            read_text(&path.join(key)).map_err(|error| error.to_string())
+        }
+        _ => Err(format!(
+            "{class} is not supported; use Kafka's EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider"
+        )),
+    }
+}

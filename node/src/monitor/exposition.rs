@@ -1,0 +1,313 @@
+//! The body of `/metrics`.
+
+use std::{fmt, sync::Arc};
+
+use prometheus_client::{
+    collector::Collector,
+    encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, text},
+    metrics::{TypedMetric, gauge::ConstGauge},
+    registry::Registry,
+};
+use seedlog_core::{
+    broker::{ReplicaStatus, Status},
+    ids::TopicPartition,
+    replication::PartitionState,
+};
+
+use super::{
+    Snapshot,
+    event_log::Kind,
+    health::{self, Health},
+    lag::Lags,
+    meters::Meters,
+};
+
+pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+#[derive(Debug)]
+pub(super) struct Scrape {
+    pub(super) snapshot: Snapshot,
+    pub(super) lags: Lags,
+    pub(super) meters: Arc<Meters>,
+}
+
+impl Scrape {
+    pub(super) fn render(self) -> String {
+        let mut registry = Registry::with_prefix("seedlog");
+        registry.register_collector(Box::new(self));
+        let mut body = String::new();
+        text::encode(&mut body, &registry).expect("a string accepts all writes");
+        body
+    }
+}
+
+impl Collector for Scrape {
+    fn encode(&self, encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let (mut out, status) = (Writer(encoder), &self.snapshot.status);
+        out.node(&self.snapshot)?;
+        out.meters(&self.meters)?;
+        out.cluster(status)?;
+        out.quorum(status)?;
+        out.replicas(status)?;
+        out.groups(status, &self.lags)
+    }
+}
+
+struct Writer<'a>(DescriptorEncoder<'a>);
+
+impl Writer<'_> {
+    fn node(&mut self, snapshot: &Snapshot) -> fmt::Result {
+        let status = &snapshot.status;
+        let cluster_id = status.cluster_id.as_deref().unwrap_or_default();
+        let labels = (
+            [("node", status.node_id.0)],
+            [
+                ("cluster_id", cluster_id),
+                ("version", env!("CARGO_PKG_VERSION")),
+            ],
+        );
+        self.gauges("node_info", "The identity of this node", [(labels, 1)])?;
+        self.gauge("ready", "Whether /ready succeeds", status.is_ready)?;
+        self.gauge(
+            "connections",
+            "Open Kafka connections, inbound and outbound",
+            snapshot.connections,
+        )?;
+        let longest = ConstGauge::new(snapshot.longest_turn.as_secs_f64());
+        self.single(
+            "event_loop_longest_turn_seconds",
+            "The longest event loop turn of the last one to two minutes",
+            &longest,
+        )?;
+        if let Some(volume) = snapshot.volume {
+            self.gauge(
+                "disk_total_bytes",
+                "The size of the log volume",
+                volume.size,
+            )?;
+            self.gauge(
+                "disk_usable_bytes",
+                "The free space of the log volume",
+                volume.free,
+            )?;
+        }
+        Ok(())
+    }
+
+    fn meters(&mut self, meters: &Meters) -> fmt::Result {
+        let used = meters.apis.iter().filter(|api| api.requests.get() > 0);
+        let apis = || used.clone().map(|api| ([("api", api.name)], api));
+        self.family(
+            "requests",
+            "Requests received",
+            apis().map(|(label, api)| (label, api.requests.clone())),
+        )?;
+        self.family(
+            "request_bytes",
+            "Bytes of requests",
+            apis().map(|(label, api)| (label, api.request_bytes.clone())),
+        )?;
+        self.family(
+            "response_bytes",
+            "Bytes of responses",
+            apis().map(|(label, api)| (label, api.response_bytes.clone())),
+        )?;
+        self.family(
+            "request_duration_seconds",
+            "Time from reading a request to queueing its response",
+            apis().map(|(label, api)| (label, api.duration.clone())),
+        )?;
+        let kinds = Kind::NAMES.iter().map(|kind| [("kind", *kind)]);
+        self.family(
+            "events",
+            "Logged events, including summarised ones",
+            kinds.zip(meters.events.iter().cloned()),
+        )?;
+        self.single(
+            "fsync_duration_seconds",
+            "Time to fsync one file or directory",
+            &meters.fsyncs,
+        )
+    }
+
+    fn cluster(&mut self, status: &Status) -> fmt::Result {
+        let brokers = status
+            .brokers
+            .iter()
+            .map(|broker| ([("broker", broker.id.0)], broker.fenced));
+        self.gauges(
+            "cluster_broker_fenced",
+            "Whether a registered broker is fenced",
+            brokers,
+        )?;
+        self.gauge("cluster_topics", "Topics", status.topics.len())?;
+        let count = |level| health::count(status, level);
+        self.gauge("cluster_partitions", "Partitions", count(Health::Healthy))?;
+        self.gauge(
+            "cluster_under_replicated_partitions",
+            "Partitions with a replica outside the ISR",
+            count(Health::UnderReplicated),
+        )?;
+        self.gauge(
+            "cluster_under_min_isr_partitions",
+            "Partitions that reject acks=all",
+            count(Health::UnderMinIsr),
+        )?;
+        self.gauge(
+            "cluster_offline_partitions",
+            "Partitions without a leader",
+            count(Health::Offline),
+        )
+    }
+
+    fn quorum(&mut self, status: &Status) -> fmt::Result {
+        let quorum = &status.quorum;
+        self.gauge(
+            "quorum_is_leader",
+            "Whether this node leads the quorum",
+            quorum.leader == Some(status.node_id),
+        )?;
+        self.gauge(
+            "quorum_leader",
+            "The id of the quorum leader, or -1",
+            quorum.leader.map_or(-1, |leader| leader.0),
+        )?;
+        self.gauge("quorum_epoch", "The quorum epoch", quorum.epoch.0)?;
+        self.gauge(
+            "quorum_high_watermark",
+            "The high watermark of the metadata log",
+            quorum.high_watermark,
+        )?;
+        self.gauge("quorum_voters", "Voters", status.voters.len())?;
+        let lags = status
+            .voters
+            .iter()
+            .filter_map(|&(voter, end)| Some(([("voter", voter.0)], quorum.log_end - end?)));
+        self.gauges(
+            "quorum_voter_lag",
+            "Metadata records by which a voter trails this leader",
+            lags,
+        )
+    }
+
+    fn replicas(&mut self, status: &Status) -> fmt::Result {
+        let led =
+            health::partitions(status).filter(|partition| partition.image.leader == status.node_id);
+        let offline = status
+            .replicas
+            .iter()
+            .filter(|replica| matches!(replica.state, PartitionState::Offline(_)));
+        self.gauge("replicas", "Replicas on this broker", status.replicas.len())?;
+        self.gauge(
+            "leader_replicas",
+            "Partitions that this broker leads",
+            led.count(),
+        )?;
+        self.gauge(
+            "offline_replicas",
+            "Replicas on this broker whose log is unusable",
+            offline.count(),
+        )?;
+        let open = status
+            .replicas
+            .iter()
+            .filter(|replica| replica.state == PartitionState::Open);
+        let each = |value: fn(&ReplicaStatus) -> i64| {
+            open.clone()
+                .map(move |replica| (labels(&replica.name), value(replica)))
+        };
+        self.gauges(
+            "log_start_offset",
+            "The log start offset",
+            each(|replica| replica.start),
+        )?;
+        self.gauges(
+            "log_end_offset",
+            "The log end offset",
+            each(|replica| replica.end),
+        )?;
+        self.gauges(
+            "log_size_bytes",
+            "The size of all segments",
+            each(|replica| replica.bytes.cast_signed()),
+        )
+    }
+
+    fn groups(&mut self, status: &Status, lags: &Lags) -> fmt::Result {
+        let members = status
+            .groups
+            .iter()
+            .map(|group| ([("group", &*group.id)], group.members));
+        self.gauges("group_members", "Members of a group", members)?;
+        let offsets = status.groups.iter().flat_map(|group| {
+            group.offsets.iter().map(|(partition, offset)| {
+                (
+                    ([("group", &*group.id)], labels(partition)),
+                    partition,
+                    *offset,
+                )
+            })
+        });
+        let committed = offsets.clone().map(|(labels, _, offset)| (labels, offset));
+        self.gauges("group_committed_offset", "The committed offset", committed)?;
+        let known = offsets
+            .filter_map(|(labels, partition, offset)| Some((labels, lags.lag(partition, offset)?)));
+        self.gauges(
+            "group_lag",
+            "The high watermark minus the committed offset",
+            known,
+        )?;
+        self.gauge(
+            "groups_omitted",
+            "Groups that exceed the size limit of a scrape",
+            status.groups_omitted,
+        )
+    }
+
+    fn single(&mut self, name: &str, help: &str, metric: &impl EncodeMetric) -> fmt::Result {
+        metric.encode(
+            self.0
+                .encode_descriptor(name, help, None, metric.metric_type())?,
+        )
+    }
+
+    fn family<L: EncodeLabelSet, M: EncodeMetric + TypedMetric>(
+        &mut self,
+        name: &str,
+        help: &str,
+        mut series: impl Iterator<Item = (L, M)>,
+    ) -> fmt::Result {
+        let mut encoder = self.0.encode_descriptor(name, help, None, M::TYPE)?;
+        series.try_for_each(|(labels, metric)| metric.encode(encoder.encode_family(&labels)?))
+    }
+
+    fn gauge(&mut self, name: &str, help: &str, value: impl TryInto<i64>) -> fmt::Result {
+        self.single(name, help, &constant(value))
+    }
+
+    fn gauges<L: EncodeLabelSet, V: TryInto<i64>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, V)>,
+    ) -> fmt::Result {
+        self.family(
+            name,
+            help,
+            series
+                .into_iter()
+                .map(|(labels, value)| (labels, constant(value))),
+        )
+    }
+}
+
+fn constant(value: impl TryInto<i64>) -> ConstGauge {
+    ConstGauge::new(value.try_into().unwrap_or(i64::MAX))
+}
+
+fn labels(partition: &TopicPartition) -> impl EncodeLabelSet {
+    (
+        [("topic", partition.topic.as_str())],
+        [("partition", partition.partition)],
+    )
+}

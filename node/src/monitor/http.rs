@@ -1,0 +1,200 @@
+//! The HTTP listener: read-only, unauthenticated, with a bounded number of short-lived connections.
+
+use std::{
+    collections::VecDeque, convert::Infallible, io, net, rc::Rc, sync::Arc, thread, time::Duration,
+};
+
+use hyper::{
+    Method, Request, Response, StatusCode, body::Incoming, header, server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::TokioIo;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    runtime,
+    sync::{Mutex, mpsc, oneshot},
+    task::{JoinHandle, LocalSet, spawn_local},
+    time::{Instant, sleep, sleep_until, timeout},
+};
+
+use super::{
+    Query, Snapshot,
+    exposition::{self, Scrape},
+    lag::Lags,
+    meters::Meters,
+    page::Page,
+};
+
+/// A further connection replaces the oldest, so idle connections cannot lock health checks out.
+const CONNECTIONS_MAX: usize = 16;
+const CONNECTION_TIMEOUT: Duration = Duration::from_secs(30);
+const HEADER_BYTES_MAX: usize = 32 * 1024;
+/// An event loop that does not respond for this long is unhealthy.
+const LOOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limits the event loop time that HTTP clients can take.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Starts the HTTP thread. It ends when the returned receiver is dropped.
+pub(super) fn spawn(
+    listener: net::TcpListener,
+    meters: Arc<Meters>,
+) -> io::Result<mpsc::Receiver<Query>> {
+    tracing::info!(address = %listener.local_addr()?, "HTTP listener started");
+    listener.set_nonblocking(true)?;
+    let runtime = runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let listener = {
+        let _context = runtime.enter();
+        TcpListener::from_std(listener)?
+    };
+    let (queries, receiver) = mpsc::channel(CONNECTIONS_MAX);
+    let server = Server {
+        queries,
+        meters,
+        next_snapshot: Mutex::new(Instant::now()),
+    };
+    thread::Builder::new()
+        .name("seedlog-http".to_owned())
+        .spawn(move || {
+            LocalSet::new().block_on(&runtime, Rc::new(server).accept(listener));
+            runtime.shutdown_background();
+        })?;
+    Ok(receiver)
+}
+
+struct Server {
+    queries: mpsc::Sender<Query>,
+    meters: Arc<Meters>,
+    next_snapshot: Mutex<Instant>,
+}
+
+impl Server {
+    async fn accept(self: Rc<Self>, listener: TcpListener) {
+        let mut connections: VecDeque<JoinHandle<()>> = VecDeque::new();
+        loop {
+            let accepted = tokio::select! {
+                accepted = listener.accept() => accepted,
+                () = self.queries.closed() => return,
+            };
+            let Ok((stream, _)) = accepted else {
+                sleep(ACCEPT_BACKOFF).await;
+                continue;
+            };
+            connections.retain(|connection| !connection.is_finished());
+            if connections.len() == CONNECTIONS_MAX
+                && let Some(oldest) = connections.pop_front()
+            {
+                oldest.abort();
+                // Frees its descriptor before the next accept.
+                let _ = oldest.await;
+            }
+            connections.push_back(spawn_local(Rc::clone(&self).serve(stream)));
+        }
+    }
+
+    async fn serve(self: Rc<Self>, stream: TcpStream) {
+        let server = &*self;
+        let service = service_fn(|request: Request<Incoming>| async move {
+            let response = server.respond(request.method(), request.uri().path()).await;
+            Ok::<_, Infallible>(response.unwrap_or_else(|| {
+                plain(
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    "the node is starting or not responding",
+                )
+            }))
+        });
+        let connection = http1::Builder::new()
+            .keep_alive(false)
+            .half_close(true)
+            .max_buf_size(HEADER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service);
+        if let Ok(Err(error)) = timeout(CONNECTION_TIMEOUT, connection).await {
+            tracing::debug!(%error, "HTTP connection failed");
+        }
+    }
+
+    async fn respond(&self, method: &Method, path: &str) -> Option<Response<String>> {
+        if ![Method::GET, Method::HEAD].contains(method) {
+            return Some(plain(
+                StatusCode::METHOD_NOT_ALLOWED,
+                "this listener is read-only",
+            ));
+        }
+        Some(match path {
+            "/health" => {
+                self.query(Query::Ready).await?;
+                plain(StatusCode::OK, "ok")
+            }
+            "/ready" => match self.query(Query::Ready).await? {
+                true => plain(StatusCode::OK, "ready"),
+                false => plain(StatusCode::SERVICE_UNAVAILABLE, "not ready"),
+            },
+            "/metrics" => {
+                let snapshot = self.snapshot().await?;
+                let mut lags = Lags::local(&snapshot.status);
+                lags.fetch_high_watermarks(&snapshot.status).await;
+                let meters = Arc::clone(&self.meters);
+                response(
+                    StatusCode::OK,
+                    exposition::CONTENT_TYPE,
+                    Scrape {
+                        snapshot,
+                        lags,
+                        meters,
+                    }
+                    .render(),
+                )
+            }
+            "/" => {
+                let status = self.snapshot().await?.status;
+                let mut lags = Lags::local(&status);
+                lags.fetch_groups(&status).await;
+                lags.fetch_high_watermarks(&status).await;
+                response(
+                    StatusCode::OK,
+                    "text/html; charset=utf-8",
+                    Page { status, lags }.to_string(),
+                )
+            }
+            _ => plain(
+                StatusCode::NOT_FOUND,
+                "not found; the paths are /, /metrics, /health and /ready",
+            ),
+        })
+    }
+
+    async fn snapshot(&self) -> Option<Snapshot> {
+        let mut next = self.next_snapshot.lock().await;
+        sleep_until(*next).await;
+        *next = Instant::now() + SNAPSHOT_INTERVAL;
+        drop(next);
+        self.query(Query::Snapshot).await
+    }
+
+    async fn query<T>(&self, query: fn(oneshot::Sender<T>) -> Query) -> Option<T> {
+        let (sender, receiver) = oneshot::channel();
+        self.queries.try_send(query(sender)).ok()?;
+        timeout(LOOP_TIMEOUT, receiver).await.ok()?.ok()
+    }
+}
+
+fn plain(status: StatusCode, line: &str) -> Response<String> {
+    response(status, "text/plain; charset=utf-8", format!("{line}\n"))
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<String> {
+    Response::builder()
+        .status(status)
+        .header(header::CONTENT_TYPE, content_type)
+        .header(header::ALLOW, "GET, HEAD")
+        .header(header::CACHE_CONTROL, "no-store")
+        .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+        .header(
+            header::CONTENT_SECURITY_POLICY,
+            "default-src 'none'; style-src 'unsafe-inline'; img-src data:",
+        )
+        .body(body)
+        .expect("the headers are constants")
+}

@@ -1,0 +1,92 @@
+//! Log lines, metrics, health checks and the status page.
+//!
+//! The event loop only counts and copies. HTTP, lag queries and rendering run on a separate thread.
+
+mod event_log;
+mod exposition;
+mod health;
+mod http;
+mod lag;
+mod meters;
+mod page;
+
+use std::{io, net::TcpListener, sync::Arc, time::Duration};
+
+use seedlog_core::{broker::Status, event::Event, ids::ConnectionId, time::Instant};
+use tokio::sync::{mpsc, oneshot};
+
+use self::{
+    event_log::EventLog,
+    meters::{Meters, Recorder},
+};
+use crate::files::Space;
+
+/// The event loop's side of monitoring. The default neither logs nor records.
+#[derive(Debug, Default)]
+pub(crate) struct Monitor {
+    log: Option<EventLog>,
+    pub(crate) recorder: Option<Recorder>,
+    pub(crate) queries: Option<mpsc::Receiver<Query>>,
+}
+
+/// A request from the HTTP thread to the event loop.
+#[derive(Debug)]
+pub(crate) enum Query {
+    Ready(oneshot::Sender<bool>),
+    Snapshot(oneshot::Sender<Snapshot>),
+}
+
+/// The node at one moment.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) status: Status,
+    pub(crate) connections: usize,
+    pub(crate) longest_turn: Duration,
+    pub(crate) volume: Option<Space>,
+}
+
+impl Monitor {
+    /// Logs events, and serves HTTP on `listener` until the event loop ends.
+    pub(crate) fn start(listener: Option<TcpListener>) -> io::Result<Self> {
+        let mut monitor = Self {
+            log: Some(EventLog::default()),
+            ..Self::default()
+        };
+        if let Some(listener) = listener {
+            let meters = Arc::new(Meters::new());
+            monitor.queries = Some(http::spawn(listener, Arc::clone(&meters))?);
+            monitor.recorder = Some(Recorder::new(meters));
+        }
+        Ok(monitor)
+    }
+
+    pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
+        let kind = event_log::kind(event);
+        if let (Some(recorder), Some(kind)) = (&self.recorder, kind) {
+            recorder.on_event(kind);
+        }
+        if self
+            .log
+            .as_mut()
+            .is_some_and(|log| kind.is_none_or(|kind| log.admit(now, kind)))
+        {
+            crate::logging::log(event);
+        }
+    }
+
+    /// Call this about once a second.
+    pub(crate) fn tick(&mut self, now: Instant, is_open: impl Fn(ConnectionId) -> bool) {
+        if let Some(log) = &mut self.log {
+            log.summarize(now);
+        }
+        if let Some(recorder) = &mut self.recorder {
+            recorder.tick(now, is_open);
+        }
+    }
+
+    pub(crate) fn on_turn(&mut self, took: Duration) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.on_turn(took);
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! The event loop's part in monitoring.
+
+use std::{cell::RefCell, rc::Rc};
+
+use super::Shard;
+use crate::{
+    machine::Machine,
+    monitor::{Query, Snapshot},
+};
+
+/// Responds to the HTTP thread, if there is one.
+pub(super) async fn serve_queries<M: Machine>(shard: Rc<RefCell<Shard<M>>>) {
+    let Some(mut queries) = shard.borrow_mut().monitor.queries.take() else {
+        return;
+    };
+    while let Some(query) = queries.recv().await {
+        // A send fails if the HTTP client has left.
+        shard.borrow_mut().turn(|shard| match query {
+            Query::Ready(response) => {
+                let _ = response.send(
+                    shard
+                        .machine
+                        .as_broker()
+                        .is_some_and(|broker| broker.is_ready()),
+                );
+            }
+            Query::Snapshot(response) => {
+                if let Some(snapshot) = shard.snapshot() {
+                    let _ = response.send(snapshot);
+                }
+            }
+        });
+    }
+}
+
+impl<M: Machine> Shard<M> {
+    pub(super) fn start_monitoring(&mut self) {
+        if let Some(recorder) = &self.monitor.recorder {
+            self.files.time_fsyncs(recorder.fsyncs());
+        }
+        self.tick_monitoring();
+    }
+
+    pub(super) fn tick_monitoring(&mut self) {
+        self.monitor.tick(self.clock.instant(), |id| {
+            self.connections.contains_key(&id)
+        });
+        if let Some(broker) = self.machine.as_broker()
+            && let Some(volume) = self.files.volume()
+        {
+            broker.set_volume(volume.size, volume.free);
+        }
+    }
+
+    fn snapshot(&mut self) -> Option<Snapshot> {
+        Some(Snapshot {
+            status: self.machine.as_broker()?.status()?,
+            connections: self.connections.len(),
+            longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),
+            volume: self.files.volume(),
+        })
+    }
+}

@@ -1,0 +1,22 @@
+//! A rate limit for log lines about connections.
+
+use seedlog_core::time::Instant;
+
+/// Lets one log line a second through, and counts the others.
+#[derive(Debug, Default)]
+pub(super) struct Throttle {
+    next: Instant,
+    held_back: u64,
+}
+
+impl Throttle {
+    /// Returns how many lines were held back before this one, `None` to hold back this one too.
+    pub(super) fn admit(&mut self, now: Instant) -> Option<u64> {
+        if now < self.next {
+            self.held_back += 1;
+            return None;
+        }
+        self.next = now.plus_millis(1000);
+        Some(std::mem::take(&mut self.held_back))
+    }
+}
