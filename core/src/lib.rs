@@ -54,5 +54,6 @@ pub mod raft;
 mod replica_manager;
 pub mod replication;
 mod request;
+pub mod security;
 pub mod storage;
 pub mod time;

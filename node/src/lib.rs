@@ -15,6 +15,7 @@ mod node;
 pub mod shard;
 mod signals;
 mod sys;
+mod tls;
 
 pub use clock::Clock;
 pub use machine::Machine;

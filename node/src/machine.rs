@@ -2,6 +2,9 @@
 
 use seedlog_core::{
     broker::{Input, Output},
+    config::OverrideMap,
+    ids::ConnectionId,
+    protocol::Listener,
     time::{Instant, Now},
 };
 
@@ -28,6 +31,24 @@ pub trait Machine {
     fn pending_produce_bytes(&self) -> usize {
         0
     }
+
+    /// Takes the principal of an accepted TLS connection, before its first frame.
+    fn on_peer_certificate(&mut self, _connection: ConnectionId, _name: &str) {}
+
+    /// Returns whether a connection to a SASL listener has authenticated. Until then the driver limits its frames and its time.
+    fn is_authenticated(&self, _connection: ConnectionId) -> bool {
+        false
+    }
+
+    /// Returns the kind of listener whose TLS settings apply to a dialled connection; `None` if it will carry no frames.
+    fn dialled_listener(&self, _connection: ConnectionId) -> Option<Listener> {
+        Some(Listener::Broker)
+    }
+
+    /// Returns the key store and trust store settings that were altered at run time.
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        OverrideMap::new()
+    }
 }
 
 impl Machine for seedlog_core::broker::Broker {
@@ -45,6 +66,22 @@ impl Machine for seedlog_core::broker::Broker {
 
     fn deadline(&self) -> Option<Instant> {
         Self::deadline(self)
+    }
+
+    fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
+        Self::on_peer_certificate(self, connection, name);
+    }
+
+    fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        Self::is_authenticated(self, connection)
+    }
+
+    fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
+        Self::dialled_listener(self, connection)
+    }
+
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        Self::dynamic_tls_settings(self)
     }
 
     fn pending_produce_bytes(&self) -> usize {

@@ -94,6 +94,7 @@ pub(crate) fn run_bound<M: Machine + 'static>(
     } = bound;
     let broker_config = config.broker_config(&sockets);
     let mut ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
+    ground.security = config.security.clone();
     let identity = draw_identity().map_err(StartError::Random)?;
     tracing::info!(
         node = broker_config.node_id.0,

@@ -1,13 +1,16 @@
 //! What a broker is told once, at its start.
 
+use std::fmt;
+
 use crate::{
+    config::redacted,
     ids::{NodeId, Uuid},
     planted::PlantedSet,
     protocol,
 };
 
 /// Settings of one broker that never change while it runs.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct BrokerConfig {
     /// This node (`node.id`).
     pub node_id: NodeId,
@@ -23,6 +26,20 @@ pub struct BrokerConfig {
     pub properties: std::collections::BTreeMap<String, String>,
     /// Historical bugs to switch on; always empty in a release.
     pub planted: PlantedSet,
+}
+
+impl fmt::Debug for BrokerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("BrokerConfig")
+            .field("node_id", &self.node_id)
+            .field("listeners", &self.listeners)
+            .field("voters", &self.voters)
+            .field("rack", &self.rack)
+            .field("log_dirs", &self.log_dirs)
+            .field("properties", &redacted(&self.properties))
+            .field("planted", &self.planted)
+            .finish()
+    }
 }
 
 impl BrokerConfig {
@@ -83,6 +100,19 @@ impl BrokerConfig {
         let named = listeners.find(|listener| listener.is_controller());
         named.map_or("CONTROLLER", |listener| &listener.name)
     }
+
+    /// Returns the listener whose security settings apply to connections to controllers: the first of `controller.listener.names`.
+    #[must_use]
+    pub fn dialled_controller_listener(&self) -> &str {
+        let names = self.properties.get("controller.listener.names");
+        let first = names.and_then(|names| {
+            names
+                .split(',')
+                .map(str::trim)
+                .find(|name| !name.is_empty())
+        });
+        first.unwrap_or_else(|| self.controller_listener())
+    }
 }
 
 /// A listener.
@@ -121,10 +151,18 @@ pub struct Voter {
 }
 
 /// What the driver draws anew for each incarnation, so that the core needs no randomness of its own.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Identity {
     /// This incarnation of the process (KIP-631).
     pub incarnation: Uuid,
     /// Seeds the broker's one generator and its hash tables. Secret: a peer that knew it could flood them.
     pub seed: [u8; 32],
+}
+
+impl fmt::Debug for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Identity")
+            .field("incarnation", &self.incarnation)
+            .finish_non_exhaustive()
+    }
 }

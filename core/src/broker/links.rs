@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Broker, Output, txn_links::TxnLinks};
+use super::{Broker, Output, link_logins::LinkLogins, txn_links::TxnLinks};
 use crate::{
     client::Address,
     cluster::{Asked, ErrandId},
     event::Event,
     ids::{ConnectionId, NodeId},
     peer::{Answer, Call, CallError, CallId, Lane, PeerConfig, PeerOutput, Peers},
+    protocol::Listener,
     raft,
     replica_manager::LeaderCall,
     storage::Frame,
@@ -33,15 +34,17 @@ pub(super) enum Caller {
 pub(super) struct Links {
     peers: Peers,
     pub(super) transactions: TxnLinks,
+    pub(super) logins: LinkLogins,
     callers: BTreeMap<CallId, Caller>,
     next: u64,
 }
 
 impl Links {
-    pub(super) fn new(node: NodeId, seed: u64) -> Self {
+    pub(super) fn new(node: NodeId, seed: u64, logins: LinkLogins) -> Self {
         Self {
             peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
             transactions: TxnLinks::new(node, !seed),
+            logins,
             callers: BTreeMap::new(),
             next: 0,
         }
@@ -93,17 +96,39 @@ impl Links {
             .or_else(|| self.transactions.peers.poll_output())
     }
 
+    /// Returns the node and the kind of listener that a connection leads to.
+    pub(super) fn target(&self, connection: ConnectionId) -> Option<(NodeId, Listener)> {
+        match self.peers.way(connection) {
+            Some((node, Lane::Replication)) => Some((node, Listener::Broker)),
+            Some((node, Lane::Quorum | Lane::Controller | Lane::Clients)) => {
+                Some((node, Listener::Controller))
+            }
+            None => Some((self.transactions.peers.way(connection)?.0, Listener::Broker)),
+        }
+    }
+
     pub(super) fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
+        let kind = self.target(connection).map(|(_, kind)| kind);
+        if !self.logins.authenticate(connection, kind) {
+            self.on_ready(now, connection);
+        }
+    }
+
+    pub(super) fn on_ready(&mut self, now: Instant, connection: ConnectionId) {
         self.peers.on_dialled(now, connection);
         self.transactions.peers.on_dialled(now, connection);
     }
 
     pub(super) fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
+        if self.logins.on_frame(now, connection, frame) {
+            return;
+        }
         self.peers.on_frame(now, connection, frame);
         self.transactions.peers.on_frame(now, connection, frame);
     }
 
     pub(super) fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
+        self.logins.on_closed(connection);
         self.peers.on_closed(now, connection);
         self.transactions.peers.on_closed(now, connection);
     }
@@ -239,6 +264,9 @@ impl Broker {
             }
         }
         while let Some(output) = self.links.poll_output() {
+            let Some(output) = self.links.logins.filter(self.now.instant, output) else {
+                continue;
+            };
             self.outputs.push_back(match output {
                 PeerOutput::Dial {
                     connection,
@@ -258,6 +286,6 @@ impl Broker {
                 PeerOutput::Close { connection } => Output::Close { connection },
             });
         }
-        busy
+        busy | self.settle_logins()
     }
 }

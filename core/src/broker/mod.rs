@@ -20,10 +20,12 @@
 mod configs;
 mod coordinating;
 mod joining;
+mod link_logins;
 mod links;
 mod liveness;
 mod probe;
 mod routing;
+mod security;
 mod starting;
 mod status;
 mod stopping;
@@ -36,16 +38,17 @@ use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 pub use status::{ReplicaStatus, Status};
 
-use self::{coordinating::Coordinators, links::Links, stopping::Stopping};
+use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 pub use crate::coordinator::GroupSummary;
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     event::Event,
-    frontend::{Frontend, Services, SessionIds},
+    frontend::{Authenticator, Frontend, Services, SessionIds},
     logdir::Startup,
     replica_manager::{Env, LOG_DIR, ReplicaManager},
+    security::SecuritySettings,
     storage::{FilePath, LogDirId, Owner, StorageQueue},
     time::{Instant, Now},
 };
@@ -107,6 +110,11 @@ impl Broker {
                 (StaticConfig::default(), Some(errors.join("; ")))
             }
         };
+        let (security, refused) = match SecuritySettings::read(&config, identity.seed) {
+            Ok(security) => (security, refused),
+            Err(message) => (SecuritySettings::default(), refused.or(Some(message))),
+        };
+        let logins = LinkLogins::new(&security, identity.seed);
         let none = OverrideMap::new();
         let settings = BrokerSettings::resolve(&Layers::new(&fixed, &none, &none));
         let memory = MemoryBudget::of(&fixed);
@@ -115,7 +123,7 @@ impl Broker {
         let mut rng = ChaCha12Rng::from_seed(identity.seed);
         let mut broker = Self {
             coordinators: Coordinators::new(&Layers::new(&fixed, &none, &none)),
-            links: Links::new(config.node_id, rng.next_u64()),
+            links: Links::new(config.node_id, rng.next_u64(), logins),
             rng,
             now,
             storage,
@@ -127,6 +135,7 @@ impl Broker {
                 &fixed,
                 memory,
                 listeners,
+                Authenticator::new(security.listeners, identity.seed),
                 usize::try_from(session_slots).unwrap_or(0),
                 SessionIds::new(identity.seed),
             ),
@@ -315,6 +324,8 @@ mod quorum_tests;
 mod recreated_tests;
 #[cfg(test)]
 mod replica_tests;
+#[cfg(test)]
+mod sasl_tests;
 #[cfg(test)]
 mod session_tests;
 #[cfg(test)]

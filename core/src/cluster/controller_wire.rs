@@ -12,7 +12,8 @@ use crate::{
         encode_body,
         messages::{
             AddRaftVoterRequestData, AllocateProducerIdsRequestData, AlterClientQuotasRequestData,
-            AlterConfigsRequestData, AlterPartitionRequestData, AssignReplicasToDirsRequestData,
+            AlterConfigsRequestData, AlterPartitionRequestData,
+            AlterUserScramCredentialsRequestData, AssignReplicasToDirsRequestData,
             BrokerHeartbeatRequestData, BrokerRegistrationRequestData, CreatableTopic,
             CreateAclsRequestData, CreatePartitionsRequestData, CreateTopicsRequestData,
             DeleteAclsRequestData, DeleteTopicsRequestData, DescribeQuorumRequestData,
@@ -58,6 +59,7 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
         AnyRequest::CreateAcls(_) => return (ApiKey::CreateAcls, ACLS),
         AnyRequest::DeleteAcls(_) => return (ApiKey::DeleteAcls, ACLS),
         AnyRequest::AlterClientQuotas(_) => return (ApiKey::AlterClientQuotas, CLIENT_QUOTAS),
+        AnyRequest::AlterCredentials(_) => return (ApiKey::AlterUserScramCredentials, 0),
         AnyRequest::ReplaceConfigs(_) => return (ApiKey::AlterConfigs, REPLACE_CONFIGS),
         AnyRequest::UpdateFeatures(_, version) => return (ApiKey::UpdateFeatures, *version),
     };
@@ -91,6 +93,7 @@ pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
         AnyRequest::CreateAcls(request) => write(version, request),
         AnyRequest::DeleteAcls(request) => write(version, request),
         AnyRequest::AlterClientQuotas(request) => write(version, request),
+        AnyRequest::AlterCredentials(request) => write(version, request),
         AnyRequest::ReplaceConfigs(request) => write(version, request),
         AnyRequest::UpdateFeatures(request, _) => write(version, request),
     }
@@ -141,6 +144,10 @@ pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, Resp
         }
         AnyRequest::AlterClientQuotas(_) => {
             decode_body::<AlterClientQuotasRequestData>(version, body).map(AnyReply::response)
+        }
+        AnyRequest::AlterCredentials(_) => {
+            decode_body::<AlterUserScramCredentialsRequestData>(version, body)
+                .map(AnyReply::response)
         }
         AnyRequest::ReplaceConfigs(_) => {
             decode_body::<AlterConfigsRequestData>(version, body).map(AnyReply::response)

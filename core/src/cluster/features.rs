@@ -10,7 +10,7 @@ use crate::{
     controller::{
         AnyRequest, Capability, Ticket,
         features::{FEATURES, VoterFeatures, highest_common_levels},
-        image::MetadataImage,
+        image::{MetadataImage, ReplayError},
         records::{BalancingV1, METADATA_VERSION, METADATA_VERSION_MAX, Record},
     },
     event::Event,
@@ -117,6 +117,11 @@ impl Cluster {
         if self.raft.awaits_bootstrap() && voters.values().all(Option::is_some) {
             let mut records = highest_common_levels(&MetadataImage::new(), voters);
             records.append(&mut self.features.bootstrap_records);
+            // A voter of an older release keeps the level below that of initial SCRAM users.
+            let mut image = MetadataImage::new();
+            records.retain(|record| {
+                !matches!(image.replay(record), Err(ReplayError::NotEnabled { .. }))
+            });
             enable_balancer(&mut records);
             let mut context = raft_context(self.planted, now, storage);
             match encode(&records) {

@@ -6,10 +6,11 @@ use crate::{
     controller::{
         decide::{BootstrapContext, bootstrap_records},
         image::MetadataImage,
-        records::{EndpointV1, Record, VoterV1},
+        records::{EndpointV1, Record, ScramCredentialV1, VoterV1},
     },
     ids::Uuid,
     raft::{Endpoint, PeerSettings, RaftConfig, Voter, VoterSet},
+    security::initial_users,
 };
 
 /// `PLAINTEXT` in Kafka's numbering of security protocols.
@@ -109,7 +110,11 @@ pub(super) fn first_records(config: &ClusterConfig<'_>, founding_id: Uuid) -> Ve
         voters: voters.iter().map(voter_record).collect(),
         layers: image.layers(config.fixed, config.broker.node_id),
     };
-    bootstrap_records(&image, &context)
+    let mut records = bootstrap_records(&image, &context);
+    for (user, scram, credential) in initial_users(&config.broker.properties, config.seed) {
+        records.push(ScramCredentialV1::new(user, scram.code(), credential).into());
+    }
+    records
 }
 
 fn endpoint(endpoint: &Endpoint) -> EndpointV1 {

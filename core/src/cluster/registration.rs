@@ -16,11 +16,9 @@ use crate::{
         ErrorCode, KafkaString,
         messages::registration::{Feature, Listener},
     },
+    security::SecurityProtocol,
     time::Instant,
 };
-
-/// `PLAINTEXT` in Kafka's numbering of security protocols.
-const PLAINTEXT: i16 = 0;
 
 /// How long a registration that another process of this id holds up is tried (`initial.broker.registration.timeout.ms`).
 const DUPLICATE_MS_MAX: u64 = 60_000;
@@ -74,7 +72,10 @@ impl Registration {
                 name: KafkaString::from(listener.name.clone()),
                 host: KafkaString::from(listener.advertised_host.clone()),
                 port: listener.advertised_port,
-                security_protocol: PLAINTEXT,
+                security_protocol: SecurityProtocol::of_listener(
+                    &config.broker.properties,
+                    &listener.name,
+                ) as i16,
                 ..Listener::default()
             })
             .collect();

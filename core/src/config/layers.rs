@@ -135,6 +135,10 @@ impl<'layers> Layers<'layers> {
         self.cluster_default
     }
 
+    pub(crate) const fn per_broker(&self) -> &'layers OverrideMap {
+        self.broker
+    }
+
     /// Returns whether any layer sets one of `names`.
     pub(super) fn set_any(&self, names: &BTreeSet<&'static str>) -> bool {
         [self.fixed.values(), self.cluster_default, self.broker]

@@ -19,6 +19,7 @@ mod log_config;
 mod memory;
 mod properties;
 mod rules;
+mod security;
 mod static_config;
 mod synonyms;
 mod topic_keys;
@@ -35,7 +36,12 @@ pub use self::{
     memory::MemoryBudget,
     properties::{Property, parse_properties},
     rules::{validate_dynamic_broker_configs, validate_topic_overrides},
+    security::redacted,
     static_config::{Finding, StaticConfig},
     synonyms::{Conversion, broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
+};
+pub(crate) use self::{
+    rules::is_dynamic_store_setting,
+    security::{SecurityName, redact},
 };

@@ -5,6 +5,7 @@ use super::{
     key::{UpdateMode, topic_key, topic_keys},
     kind::ConfigError,
     layers::{Layers, OverrideMap},
+    security::SecurityName,
     synonyms::topic_synonyms,
 };
 
@@ -120,6 +121,11 @@ const SECURITY_CONFIGS: [&str; 10] = [
     "ssl.truststore.type",
 ];
 
+/// Returns whether `name` is a listener's key store or trust store setting, which the driver applies at run time.
+pub(crate) fn is_dynamic_store_setting(name: &str) -> bool {
+    name != base_name(name) && SECURITY_CONFIGS.contains(&base_name(name))
+}
+
 /// Checks the whole set of dynamic configs `proposed` of one broker, or of all brokers unless `per_broker`.
 ///
 /// `layers` are those in force now.
@@ -161,6 +167,15 @@ pub fn validate_dynamic_broker_configs(
             &|name| mode(name) == Some(UpdateMode::PerBroker) || base_name(name) != name,
         )?;
     }
+    // Kafka stores these for listeners that are added later. Here they would only seem to be in force.
+    refuse_any(
+        "These security configs can be changed only by a restart",
+        &|name| {
+            SecurityName::parse(name).is_some()
+                && !is_dynamic_store_setting(name)
+                && layers.per_broker().get(name) != proposed.get(name)
+        },
+    )?;
     let after = if per_broker {
         layers.with_broker(proposed)
     } else {

@@ -8,6 +8,7 @@ use super::{
     kind::{ConfigError, trim},
     layers::OverrideMap,
     rules::validate_broker_values,
+    security::{SecurityName, redacted},
     synonyms::{broker_config_group, topic_synonyms},
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
 };
@@ -129,10 +130,19 @@ impl fmt::Display for Finding {
 }
 
 /// The settings of `server.properties` and of the command line, checked.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct StaticConfig {
     values: OverrideMap,
     findings: Vec<Finding>,
+}
+
+impl fmt::Debug for StaticConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StaticConfig")
+            .field("values", &redacted(&self.values))
+            .field("findings", &self.findings)
+            .finish()
+    }
 }
 
 impl StaticConfig {
@@ -298,7 +308,7 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
         });
     }
     if name.starts_with("listener.name.") {
-        return Some(Finding::NoEffect { name: owned() });
+        return (!SecurityName::is_honoured(name)).then(|| Finding::NoEffect { name: owned() });
     }
     Some(Finding::Unknown {
         name: owned(),

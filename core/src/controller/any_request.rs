@@ -2,6 +2,7 @@
 
 use super::{
     ControllerReply, ControllerRequest,
+    decide::credentials::reject_credentials,
     decide::{acls, client_quotas},
     messages::wire_string,
     refusal,
@@ -11,8 +12,9 @@ use crate::protocol::{
     messages::{
         AllocateProducerIdsRequestData, AllocateProducerIdsResponseData,
         AlterClientQuotasRequestData, AlterConfigsRequestData, AlterConfigsResponseData,
-        AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData, CreateAclsRequestData,
-        DeleteAclsRequestData, UpdateFeaturesRequestData, UpdateFeaturesResponseData,
+        AlterUserScramCredentialsRequestData, AssignReplicasToDirsRequestData,
+        AssignReplicasToDirsResponseData, CreateAclsRequestData, DeleteAclsRequestData,
+        UpdateFeaturesRequestData, UpdateFeaturesResponseData,
         alter_configs_response::AlterConfigsResourceResponse,
     },
 };
@@ -28,6 +30,7 @@ pub(crate) enum AnyRequest {
     CreateAcls(CreateAclsRequestData),
     DeleteAcls(DeleteAclsRequestData),
     AlterClientQuotas(AlterClientQuotasRequestData),
+    AlterCredentials(AlterUserScramCredentialsRequestData),
     /// The non-incremental `AlterConfigs`.
     ReplaceConfigs(AlterConfigsRequestData),
     /// With the version that it came in.
@@ -83,6 +86,9 @@ impl AnyRequest {
                 AnyReply::response(client_quotas::reject_alter(request, error, message))
             }
             Self::Placement(request) => request.rejected(error, message),
+            Self::AlterCredentials(request) => {
+                AnyReply::response(reject_credentials(request, error, message))
+            }
             Self::ReplaceConfigs(request) => {
                 let results = request.resources.iter().map(|resource| {
                     AlterConfigsResourceResponse::default()

@@ -104,6 +104,8 @@ pub(crate) enum Capability {
     ReplicaRepair,
     /// `__consumer_offsets` and group configs.
     Groups,
+    /// SCRAM credentials in the metadata log.
+    ScramCredentials,
     /// The consumer rebalance protocol (KIP-848).
     ConsumerProtocol,
     /// `__transaction_state`, markers and `.txnindex`.
@@ -123,6 +125,7 @@ impl Capability {
             Self::Reassignment => ("reassignments", METADATA_VERSION, 3),
             Self::ProducerIds => ("idempotent producers", METADATA_VERSION, 2),
             Self::ReplicaRepair => ("replica repairs", METADATA_VERSION, 3),
+            Self::ScramCredentials => ("SCRAM credentials", METADATA_VERSION, 3),
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
             Self::Compaction => ("compacted logs", METADATA_VERSION, 2),

@@ -369,6 +369,22 @@ pub enum Event {
         /// The reason, with client input escaped.
         message: String,
     },
+    /// A peer failed to authenticate; its connection is closed.
+    AuthenticationFailed {
+        /// The peer's address.
+        peer: std::net::IpAddr,
+        /// The listener's name.
+        listener: String,
+        /// The cause, without secrets.
+        reason: String,
+    },
+    /// This node failed to authenticate to another one, and retries.
+    PeerLoginFailed {
+        /// The other node.
+        node: NodeId,
+        /// The cause, without secrets.
+        reason: String,
+    },
     /// A connection was closed to keep the memory budget. The driver should discard its unsent responses.
     ConnectionEvicted {
         /// The connection.

@@ -50,6 +50,7 @@ const fn is_forwardable(api: ApiKey) -> bool {
             | ApiKey::AddRaftVoter
             | ApiKey::RemoveRaftVoter
             | ApiKey::CreatePartitions
+            | ApiKey::AlterUserScramCredentials
             | ApiKey::AlterPartitionReassignments
             | ApiKey::ListPartitionReassignments
             | ApiKey::UnregisterBroker
@@ -180,6 +181,9 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
         ResponseBody::AlterPartitionReassignments(body) => body.error_code == code,
         ResponseBody::ListPartitionReassignments(body) => body.error_code == code,
         ResponseBody::UnregisterBroker(body) => body.error_code == code,
+        ResponseBody::AlterUserScramCredentials(body) => {
+            body.results.iter().any(|it| it.error_code == code)
+        }
         ResponseBody::IncrementalAlterConfigs(body) => {
             body.responses.iter().any(|it| it.error_code == code)
         }

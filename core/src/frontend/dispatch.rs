@@ -1,13 +1,16 @@
 //! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
 
 use super::{
-    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, config_resources,
-    delete_records, describe, describe_producers, fetch, find_coordinator, leader_epoch,
-    list_offsets, log_dirs, markers, metadata, produce, producer_ids, quorum, topic_partitions,
-    verification,
+    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, authentication,
+    config_resources, delete_records, describe, describe_producers, fetch, find_coordinator,
+    leader_epoch, list_offsets, log_dirs, markers, metadata, produce, producer_ids, quorum,
+    topic_partitions, verification,
 };
 use crate::{
-    controller::{AnyRequest, ControllerRequest, PlacementRequest, VoterRequest},
+    controller::{
+        AnyRequest, ControllerRequest, PlacementRequest, VoterRequest,
+        decide::credentials::describe_credentials,
+    },
     protocol::RequestBody,
 };
 
@@ -57,11 +60,18 @@ impl Frontend {
             RequestBody::ApiVersions(request) => {
                 describe::api_versions(self, services, call, &request);
             }
-            RequestBody::SaslHandshake(_)
-            | RequestBody::SaslAuthenticate(_)
-            | RequestBody::DescribeUserScramCredentials(_)
-            | RequestBody::AlterUserScramCredentials(_) => {
-                self.close(services.outputs, call.token, "not implemented".to_owned());
+            RequestBody::SaslHandshake(request) => {
+                authentication::handshake(self, services, call, &request)
+            }
+            RequestBody::SaslAuthenticate(request) => {
+                authentication::authenticate(self, services, call, &request)
+            }
+            RequestBody::DescribeUserScramCredentials(request) => {
+                let response = describe_credentials(services.cluster.image(), &request);
+                self.answer(services, call, response);
+            }
+            RequestBody::AlterUserScramCredentials(request) => {
+                to_controller!(AnyRequest::AlterCredentials(request))
             }
             RequestBody::FindCoordinator(request) => {
                 find_coordinator::execute(self, services, call, context, request);

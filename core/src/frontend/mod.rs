@@ -29,6 +29,7 @@ use crate::{
 mod acls;
 mod admin;
 mod alter_configs;
+mod authentication;
 mod authorize;
 mod config_resources;
 mod connection;
@@ -61,6 +62,7 @@ use self::{
 };
 pub use crate::request::RequestToken;
 use crate::request::{Call, RequestContext};
+pub(crate) use authentication::Authenticator;
 pub use connection::{Budget, Connections};
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
@@ -76,7 +78,8 @@ pub(crate) struct Frontend {
     runnable_quorum: VecDeque<ConnectionId>,
     /// The listeners, by position.
     listeners: Vec<boundary::Listener>,
-    /// The principal of every connection: no listener authenticates.
+    authenticator: Authenticator,
+    /// The principal of connections that do not authenticate.
     anonymous: Arc<Principal>,
     opening: OpeningRequests,
     authorizer: Option<Authorizer>,
@@ -103,11 +106,13 @@ impl Frontend {
         fixed: &StaticConfig,
         memory: MemoryBudget,
         listeners: Vec<boundary::Listener>,
+        authenticator: Authenticator,
         session_slots: usize,
         session_ids: SessionIds,
     ) -> Self {
         Self {
             listeners,
+            authenticator,
             anonymous: Arc::new(Principal::anonymous()),
             connections: Connections::within(memory),
             evicted: Vec::new(),
@@ -196,6 +201,9 @@ impl Frontend {
     }
 
     fn start(&mut self, services: &mut Services<'_>, token: RequestToken, frame: &Bytes) {
+        let Some(principal) = authentication::admit(self, services, token, frame) else {
+            return;
+        };
         let kind = self.kind(token.connection);
         let request = match decode_request(frame, &DecodeLimits::new(kind)) {
             Ok(request) => request,
@@ -221,7 +229,7 @@ impl Frontend {
         };
         let context = RequestContext {
             subject: None,
-            principal: Arc::clone(&self.anonymous),
+            principal,
             client_id: header.client_id,
             listener: self.connections.listener(token.connection).unwrap_or(0),
         };
@@ -299,6 +307,7 @@ impl Frontend {
         self.end_throttles(services.now.instant);
         produce::on_timeout(self, services);
         markers::on_timeout(self, services);
+        authentication::on_timeout(self, services);
         list_offsets::on_timeout(self, services);
         fetch::on_timeout(self, services);
         delete_records::on_timeout(self, services);
@@ -310,6 +319,7 @@ impl Frontend {
             self.connections.mute_deadline(),
             self.produces.deadline(),
             self.markers.deadline(),
+            self.authenticator.deadline(),
             self.lookups.deadline(),
             self.fetches.deadline(),
             self.deletes.deadline(),

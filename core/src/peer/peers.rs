@@ -201,6 +201,10 @@ impl Peers {
         self.by_connection.contains_key(&connection)
     }
 
+    pub(crate) fn way(&self, connection: ConnectionId) -> Option<Way> {
+        self.by_connection.get(&connection).copied()
+    }
+
     /// Dials, or sends what may be sent.
     fn advance(&mut self, now: Instant, way: Way) {
         let limits = *self.config.lane(way.1);

@@ -4,14 +4,19 @@ use std::{io, time::Duration};
 
 use seedlog_core::{
     client::{
-        Address, Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ClientConfig, RequestError,
+        Address, Admin, AdminAnswer, AdminCall, AdminError, AdminEvent, ClientConfig,
+        ClientMachine, RequestError,
     },
     ids::{TopicName, TopicPartition},
     protocol::ErrorCode,
 };
 use tokio::{runtime, time};
 
-use crate::client::{Driver, Happening};
+use super::output::remark;
+use crate::{
+    client::{ClientSecurity, Driver, Happening, SecurityError},
+    tls::is_rejection,
+};
 
 /// Where to find the cluster.
 #[derive(Clone, Debug, clap::Args)]
@@ -28,6 +33,30 @@ pub(super) struct Bootstrap {
     /// How long to wait for the cluster, in milliseconds [default: 10000]
     #[arg(long, value_name = "MS")]
     pub(super) timeout_ms: Option<u64>,
+    /// A properties file with security.protocol and the ssl.* and sasl.* settings of Kafka's Java client
+    #[arg(long, value_name = "FILE", value_parser = command_config)]
+    command_config: Option<ClientSecurity>,
+}
+
+fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
+    let security = ClientSecurity::load(path)?;
+    if !security.ignored().is_empty() {
+        remark(format_args!(
+            "--command-config: ignoring {}",
+            security.ignored().join(", ")
+        ));
+    }
+    Ok(security)
+}
+
+/// Passes on a connection error that a retry may fix. A TLS or SASL rejection ends the command.
+pub(super) fn retriable(to: &Address, error: io::Error) -> Result<io::Error, CommandError> {
+    if is_rejection(&error) {
+        return Err(CommandError::Said(
+            format!("cannot connect to {to}: {error}; check --command-config").into(),
+        ));
+    }
+    Ok(error)
 }
 
 /// A list of addresses.
@@ -53,7 +82,7 @@ fn servers(text: &str) -> Result<Servers, String> {
 pub(super) enum CommandError {
     /// Nobody answered.
     #[error(
-        "no broker responded at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server",
+        "no broker responded at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server (a secured listener needs --command-config)",
         because(.last)
     )]
     Unreachable {
@@ -129,6 +158,14 @@ impl Bootstrap {
         })
     }
 
+    pub(super) fn driver<M: ClientMachine>(&self, machine: M, frame_bytes_max: usize) -> Driver<M> {
+        Driver::with_security(
+            machine,
+            frame_bytes_max,
+            &self.command_config.clone().unwrap_or_default(),
+        )
+    }
+
     /// Returns how long to wait for the cluster, in milliseconds.
     pub(super) fn patience_ms(&self) -> u64 {
         self.timeout_ms.unwrap_or(PATIENCE_MS)
@@ -144,7 +181,7 @@ impl Bootstrap {
         let admin = Admin::new(self.client("admin")?, self.patience_ms());
         Ok(Session {
             bootstrap: self,
-            driver: Driver::new(admin, ClientConfig::CONTROL_BYTES_MAX),
+            driver: self.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
         })
     }
 
@@ -215,15 +252,17 @@ impl Session<'_> {
         let ended = time::timeout(patience, async {
             loop {
                 match self.driver.next().await {
-                    Happening::Event(event) if event.id == id => return event,
+                    Happening::Event(event) if event.id == id => {
+                        return Ok::<_, CommandError>(event);
+                    }
                     Happening::Event(_) => {}
-                    Happening::CannotConnect { error, .. } => last = Some(error),
+                    Happening::CannotConnect { to, error } => last = Some(retriable(&to, error)?),
                 }
             }
         });
-        let Ok(AdminEvent {
+        let Some(AdminEvent {
             result, repeats, ..
-        }) = ended.await
+        }) = ended.await.ok().transpose()?
         else {
             return Err(self.bootstrap.unreachable(last));
         };

@@ -5,7 +5,7 @@ use seedlog_core::client::{
 };
 use seedlog_core::protocol::ErrorCode;
 
-use super::bootstrap::{Bootstrap, CommandError};
+use super::bootstrap::{Bootstrap, CommandError, retriable};
 use crate::client::{Driver, Happening};
 
 /// Consecutive calls that share connections.
@@ -19,7 +19,7 @@ impl<'a> ExtendedSession<'a> {
         let admin = ExtendedAdmin::new(bootstrap.client("admin")?, bootstrap.patience_ms());
         Ok(Self {
             bootstrap,
-            driver: Driver::new(admin, ClientConfig::CONTROL_BYTES_MAX),
+            driver: bootstrap.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
         })
     }
 
@@ -44,7 +44,7 @@ impl<'a> ExtendedSession<'a> {
         let completion = loop {
             match self.driver.next().await {
                 Happening::Event(completion) => break completion,
-                Happening::CannotConnect { error, .. } => last = Some(error),
+                Happening::CannotConnect { to, error } => last = Some(retriable(&to, error)?),
             }
         };
         let is_in_doubt = is_write && completion.repeats > 0;

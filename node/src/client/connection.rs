@@ -1,6 +1,6 @@
 //! One connection of a client: a task that reads and a task that writes.
 
-use std::io;
+use std::{convert::Infallible, io};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog_core::{
@@ -8,17 +8,10 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::{FRAME_PREFIX_BYTES, frame_len},
 };
-use tokio::{
-    io::AsyncReadExt,
-    net::{
-        TcpStream,
-        tcp::{OwnedReadHalf, OwnedWriteHalf},
-    },
-    sync::mpsc,
-    task::JoinHandle,
-};
+use tokio::{sync::mpsc, task::JoinHandle};
 
-use super::unsent::Frame;
+use super::{transport::Transport, unsent::Frame};
+use crate::tls::{Connector, is_rejection, rejection};
 
 /// What a connection reports.
 #[derive(Debug)]
@@ -45,12 +38,13 @@ impl Connection {
     pub(super) fn open(
         connection: ConnectionId,
         to: Address,
+        tls: Option<Connector>,
         reporter: mpsc::Sender<News>,
         frame_bytes_max: usize,
     ) -> Self {
         let (frames, to_write) = mpsc::unbounded_channel();
         let task = tokio::spawn(async move {
-            let last = run(connection, &to, to_write, &reporter, frame_bytes_max).await;
+            let last = run(connection, &to, tls, to_write, &reporter, frame_bytes_max).await;
             let news = last.unwrap_or_else(|error| News::CannotConnect {
                 connection,
                 to,
@@ -95,19 +89,22 @@ impl Drop for Connection {
 async fn run(
     connection: ConnectionId,
     to: &Address,
+    tls: Option<Connector>,
     frames: mpsc::UnboundedReceiver<Frame>,
     reporter: &mpsc::Sender<News>,
     frame_bytes_max: usize,
 ) -> io::Result<News> {
-    let stream = TcpStream::connect((&*to.host, to.port)).await?;
-    stream.set_nodelay(true)?;
-    let (reader, writer) = stream.into_split();
+    let transport = Transport::connect(to, tls).await?;
     let connected = News::Input(ClientInput::Connected { connection });
     if reporter.send(connected).await.is_ok() {
-        tokio::select! {
-            () = read(connection, reader, reporter, frame_bytes_max) => {}
+        let error = tokio::select! {
             // When everything is written, reading goes on: the broker ends its side once it has taken all of it.
-            Err(_) = write(writer, frames) => {}
+            Err(error) = write(&transport, frames) => error,
+            Err(error) = read(connection, &transport, reporter, frame_bytes_max) => error,
+        };
+        // With TLS 1.3, a rejected client certificate shows only after the handshake.
+        if is_rejection(&error) {
+            return Err(error);
         }
     }
     Ok(News::Input(ClientInput::Disconnected { connection }))
@@ -115,22 +112,23 @@ async fn run(
 
 /// Writes frames until there will be no more; then the broker sees the end of the stream.
 async fn write(
-    mut writer: OwnedWriteHalf,
+    transport: &Transport,
     mut frames: mpsc::UnboundedReceiver<Frame>,
 ) -> io::Result<()> {
     while let Some(frame) = frames.recv().await {
-        frame.write(&mut writer).await?;
+        frame.write(transport).await?;
     }
-    Ok(())
+    transport.finish()
 }
 
 async fn read(
     connection: ConnectionId,
-    mut reader: OwnedReadHalf,
+    transport: &Transport,
     reporter: &mpsc::Sender<News>,
     frame_bytes_max: usize,
-) {
-    while let Some(bytes) = read_frame(&mut reader, frame_bytes_max).await {
+) -> io::Result<Infallible> {
+    loop {
+        let bytes = read_frame(transport, frame_bytes_max).await?;
         let news = News::Input(ClientInput::Frame { connection, bytes });
         // Nobody takes answers while the driver finishes, but they are read: a socket that is closed over them drops what it has
         // still to send.
@@ -138,11 +136,19 @@ async fn read(
     }
 }
 
-/// Reads a frame; `None` when the stream ends or holds no frame.
-async fn read_frame(reader: &mut OwnedReadHalf, frame_bytes_max: usize) -> Option<Bytes> {
+async fn read_frame(transport: &Transport, frame_bytes_max: usize) -> io::Result<Bytes> {
     let mut prefix = [0; FRAME_PREFIX_BYTES];
-    reader.read_exact(&mut prefix).await.ok()?;
-    let len = frame_len(prefix, frame_bytes_max).ok()?;
+    let mut missing = &mut prefix[..];
+    while !missing.is_empty() {
+        transport.read(&mut missing).await?;
+    }
+    let len = frame_len(prefix, frame_bytes_max).map_err(|error| match prefix {
+        // The header of a TLS alert.
+        [0x15, 0x03, ..] => rejection(
+            "the listener requires TLS; set security.protocol to SSL or SASL_SSL".to_owned(),
+        ),
+        _ => io::Error::other(error),
+    })?;
     // Memory grows with what arrives, not with what a peer announces.
     let mut frame = BytesMut::with_capacity(len.min(GROWTH));
     while frame.len() < len {
@@ -150,12 +156,9 @@ async fn read_frame(reader: &mut OwnedReadHalf, frame_bytes_max: usize) -> Optio
         if frame.capacity() == frame.len() {
             frame.reserve(left.min(frame.len().max(GROWTH)));
         }
-        let read = reader.read_buf(&mut (&mut frame).limit(left)).await.ok()?;
-        if read == 0 {
-            return None;
-        }
+        transport.read(&mut (&mut frame).limit(left)).await?;
     }
-    Some(frame.freeze())
+    Ok(frame.freeze())
 }
 
 const GROWTH: usize = 1 << 20;

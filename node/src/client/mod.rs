@@ -1,8 +1,10 @@
 //! Drives a client machine with real sockets: the command line's way to a broker.
 
 mod connection;
+mod security;
 #[cfg(test)]
 mod tests;
+mod transport;
 mod unsent;
 
 use std::{collections::BTreeMap, io, time::Duration};
@@ -10,13 +12,18 @@ use std::{collections::BTreeMap, io, time::Duration};
 use seedlog_core::{
     client::{Address, ClientInput, ClientMachine, ClientOutput},
     ids::ConnectionId,
+    security::Authenticated,
     time::{Instant, Now},
 };
 use tokio::{sync::mpsc, time};
 
 use self::connection::{Connection, News};
+pub use self::security::{ClientSecurity, SecurityError};
 pub use self::unsent::Unsent;
-use crate::Clock;
+use crate::{
+    Clock, sys,
+    tls::{Connector, rejection},
+};
 
 /// What a driven client tells.
 #[derive(Debug)]
@@ -27,7 +34,7 @@ pub enum Happening<E> {
     CannotConnect {
         /// Where.
         to: Address,
-        /// Why.
+        /// Why. A TLS or SASL rejection has the kind `PermissionDenied`.
         error: io::Error,
     },
 }
@@ -35,7 +42,8 @@ pub enum Happening<E> {
 /// A client machine with its sockets, on the runtime of the current thread.
 #[derive(Debug)]
 pub struct Driver<M> {
-    machine: M,
+    machine: Authenticated<M>,
+    tls: Option<Connector>,
     clock: Clock,
     connections: BTreeMap<ConnectionId, Connection>,
     news: mpsc::Receiver<News>,
@@ -50,10 +58,21 @@ impl<M: ClientMachine> Driver<M> {
     /// Takes a machine. `frame_bytes_max` bounds the answers that are read.
     #[must_use]
     pub fn new(machine: M, frame_bytes_max: usize) -> Self {
+        Self::with_security(machine, frame_bytes_max, &ClientSecurity::default())
+    }
+
+    /// Like [`Self::new`], with TLS and SASL.
+    ///
+    /// # Panics
+    /// If the system has no source of random bytes.
+    #[must_use]
+    pub fn with_security(machine: M, frame_bytes_max: usize, security: &ClientSecurity) -> Self {
+        let seed = sys::random().expect("the system provides random bytes");
         // Frames wait here at most: who does not take them stops reading from the sockets.
         let (reporter, news) = mpsc::channel(4);
         Self {
-            machine,
+            machine: Authenticated::new(machine, security.login.clone(), seed),
+            tls: security.tls.clone(),
             clock: Clock::start(),
             connections: BTreeMap::new(),
             news,
@@ -67,12 +86,12 @@ impl<M: ClientMachine> Driver<M> {
     /// Returns the machine.
     #[must_use]
     pub const fn machine(&self) -> &M {
-        &self.machine
+        self.machine.machine()
     }
 
     /// Returns the machine, to be given something to do, and the time to tell it.
     pub fn machine_now(&mut self) -> (&mut M, Now) {
-        (&mut self.machine, self.clock.now())
+        (self.machine.machine_mut(), self.clock.now())
     }
 
     /// Returns the count of what the machine has sent and no socket has taken yet. Requests that nobody answers (acks=0) are
@@ -89,6 +108,12 @@ impl<M: ClientMachine> Driver<M> {
                 if let Some(event) = self.perform(output) {
                     return Happening::Event(event);
                 }
+            }
+            if let Some((to, reason)) = self.machine.poll_failure() {
+                return Happening::CannotConnect {
+                    to,
+                    error: rejection(reason),
+                };
             }
             let sleep = self.sleep();
             let before = self.clock.instant();
@@ -153,7 +178,13 @@ impl<M: ClientMachine> Driver<M> {
         match output {
             ClientOutput::Connect { connection, to } => {
                 let reporter = self.reporter.clone();
-                let open = Connection::open(connection, to, reporter, self.frame_bytes_max);
+                let open = Connection::open(
+                    connection,
+                    to,
+                    self.tls.clone(),
+                    reporter,
+                    self.frame_bytes_max,
+                );
                 self.connections.insert(connection, open);
             }
             ClientOutput::Send { connection, frame } => {

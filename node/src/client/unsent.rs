@@ -4,11 +4,11 @@ use std::{io, time::Duration};
 
 use bytes::{Buf, Bytes};
 use tokio::{
-    io::AsyncWriteExt,
-    net::tcp::OwnedWriteHalf,
     sync::watch,
     time::{self, Instant},
 };
+
+use super::transport::Transport;
 
 /// What a process that was stopped for a while gives its sockets to take more, before it believes that they do not.
 const AFTER_A_PAUSE: Duration = Duration::from_millis(100);
@@ -100,9 +100,10 @@ pub(super) struct Frame {
 
 impl Frame {
     /// Gives the frame to a socket.
-    pub(super) async fn write(mut self, writer: &mut OwnedWriteHalf) -> io::Result<()> {
+    pub(super) async fn write(mut self, transport: &Transport) -> io::Result<()> {
         while self.left.has_remaining() {
-            let sent = writer.write_buf(&mut self.left).await?;
+            let sent = transport.write(&self.left).await?;
+            self.left.advance(sent);
             if sent == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }

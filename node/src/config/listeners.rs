@@ -323,7 +323,7 @@ pub(super) fn unbracketed(host: &str) -> &str {
         .unwrap_or(host)
 }
 
-/// Refuses listeners whose security protocol this release does not speak, or that have none; a broker alone binds none of the
+/// Rejects listeners without a valid security protocol; a broker alone binds none of the
 /// controllers' listeners, but connects to them.
 fn check_protocols(
     settings: &StaticConfig,
@@ -343,27 +343,29 @@ fn check_protocols(
         });
     let elsewhere = controller.iter().filter(|name| !is_named(bound, name));
     let names = bound.iter().map(|endpoint| &endpoint.name);
+    let is_secured = names
+        .clone()
+        .chain(controller)
+        .any(|name| PROTOCOLS[1..].contains(&name.as_str()));
     for name in names.chain(elsewhere).map(String::as_str) {
         let mapped = map.as_ref().map(|map| map.get(name).map(String::as_str));
         let protocol = match mapped {
             Some(protocol) => protocol,
             None if PROTOCOLS.contains(&name) => Some(name),
-            // As in Kafka, a controller listener needs no entry while the map is left at its default.
-            None if controller.iter().any(|listener| listener == name) => Some(PLAINTEXT),
+            // As in Kafka, a controller listener needs no entry while the map is left at its default and no listener is secured.
+            None if !is_secured && controller.iter().any(|listener| listener == name) => {
+                Some(PLAINTEXT)
+            }
             None => None,
         };
         match protocol {
-            Some(PLAINTEXT) => {}
-            Some(other) if PROTOCOLS.contains(&other) => problems.add(format!(
-                "listener {name} uses {other}: TLS and SASL are not supported in this release; use PLAINTEXT on a trusted \
-                 network"
-            )),
+            Some(known) if PROTOCOLS.contains(&known) => {}
             Some(other) => problems.add(format!(
                 "listener.security.protocol.map maps {name} to the unknown protocol {other}; valid protocols are {}",
                 PROTOCOLS.join(", ")
             )),
             None => problems.add(format!(
-                "listener {name} has no security protocol; add {name}:PLAINTEXT to listener.security.protocol.map"
+                "listener {name} has no security protocol; add {name}:PLAINTEXT, {name}:SSL, {name}:SASL_PLAINTEXT or {name}:SASL_SSL to listener.security.protocol.map"
             )),
         }
     }
@@ -371,6 +373,16 @@ fn check_protocols(
 
 fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &mut Problems) {
     let Some(name) = settings.text("inter.broker.listener.name") else {
+        if let Some(protocol) = settings
+            .text("security.inter.broker.protocol")
+            .map(str::trim)
+            && protocol != PLAINTEXT
+            && !is_named(clients, protocol)
+        {
+            problems.add(format!(
+                "security.inter.broker.protocol={protocol}: no listener has that name; add one, or use inter.broker.listener.name"
+            ));
+        }
         return;
     };
     if settings.text("security.inter.broker.protocol").is_some() {

@@ -20,7 +20,7 @@ use seedlog_core::{
     protocol::FrameLimits,
 };
 
-use crate::shard::Limits;
+use crate::{shard::Limits, tls::NodeSecurity};
 
 mod address;
 mod environment;
@@ -29,6 +29,7 @@ mod http;
 mod listeners;
 mod providers;
 mod quorum;
+mod security;
 mod sources;
 mod unsupported;
 
@@ -45,7 +46,7 @@ const INTERNAL_TOPIC_REPLICAS: [&str; 3] = [
 ];
 
 /// Everything a node needs to know to start.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct NodeConfig {
     /// This node.
     pub node_id: NodeId,
@@ -59,6 +60,7 @@ pub struct NodeConfig {
     pub limits: Limits,
     /// What is worth saying to the person who wrote the settings.
     pub notes: Vec<String>,
+    pub(crate) security: NodeSecurity,
     rack: Option<String>,
     properties: BTreeMap<String, String>,
 }
@@ -177,7 +179,7 @@ impl NodeConfig {
             listeners_of_controllers: places(&listeners, ListenerConfig::is_controller),
             ..limits(&settings)
         };
-        Ok(Self {
+        Self {
             node_id,
             listeners,
             voters,
@@ -186,7 +188,9 @@ impl NodeConfig {
             notes,
             rack: settings.text("broker.rack").map(str::to_owned),
             properties,
-        })
+            security: NodeSecurity::default(),
+        }
+        .with_security()
     }
 
     /// Binds the sockets of all listeners.

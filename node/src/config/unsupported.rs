@@ -26,13 +26,6 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
             problems.add(format!("{name}=true: {what}; set it to false or remove it"));
         }
     }
-    if let Some(protocol) = settings.text("security.inter.broker.protocol")
-        && protocol.trim() != "PLAINTEXT"
-    {
-        problems.add(format!(
-            "security.inter.broker.protocol={protocol}: only PLAINTEXT is supported in this release"
-        ));
-    }
     if settings
         .text("zookeeper.connect")
         .is_some_and(|value| !value.trim().is_empty())

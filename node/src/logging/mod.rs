@@ -338,6 +338,14 @@ pub fn log(event: &Event) {
             };
             tracing::warn!(%api, principal, %client, %operation, resource, "denied request{hint}");
         }
+        Event::AuthenticationFailed {
+            peer,
+            listener,
+            reason,
+        } => tracing::warn!(%peer, listener, reason, "authentication failed"),
+        Event::PeerLoginFailed { node, reason } => {
+            tracing::error!(%node, reason, "cannot authenticate to node; retrying")
+        }
         Event::ConnectionEvicted { connection, limit } => tracing::warn!(
             connection = connection.0,
             limit,

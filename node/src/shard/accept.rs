@@ -2,11 +2,12 @@
 
 use std::{cell::RefCell, future::poll_fn, io, net::SocketAddr, rc::Rc, time::Duration};
 
+use rustix::net::sockopt::set_socket_keepalive;
 use seedlog_core::{broker::Input, ids::ConnectionId};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Shard, connection::Connection};
-use crate::machine::Machine;
+use super::{Shard, connection::Connection, security::handshake};
+use crate::{machine::Machine, tls::Tls};
 
 /// Accepts connections of one listener for ever.
 pub(super) async fn accept<M: Machine + 'static>(
@@ -36,7 +37,7 @@ pub(super) async fn accept<M: Machine + 'static>(
 
 fn admit<M: Machine + 'static>(
     shard: &Rc<RefCell<Shard<M>>>,
-    stream: TcpStream,
+    mut stream: TcpStream,
     peer: SocketAddr,
     listener: u16,
 ) {
@@ -45,24 +46,55 @@ fn admit<M: Machine + 'static>(
         return;
     }
     // Answers are whole when they are written; waiting for more would only delay them.
-    if let Err(error) = stream.set_nodelay(true) {
+    if let Err(error) = stream
+        .set_nodelay(true)
+        .and_then(|()| Ok(set_socket_keepalive(&stream, true)?))
+    {
         tracing::debug!(%error, %peer, "connection closed during accept");
         return;
     }
+    *shard.borrow_mut().addresses.entry(peer.ip()).or_default() += 1;
+    let acceptor = shard.borrow().security.acceptor(listener);
+    let Some(acceptor) = acceptor else {
+        return serve(shard, stream, peer, listener, None);
+    };
+    shard.borrow_mut().handshakes += 1;
+    let shard = Rc::clone(shard);
+    tokio::task::spawn_local(async move {
+        let tls = handshake(&shard, &acceptor, &mut stream, peer).await;
+        shard.borrow_mut().handshakes -= 1;
+        match tls {
+            Some(_) => serve(&shard, stream, peer, listener, tls),
+            None => shard.borrow_mut().release_address(peer),
+        }
+    });
+}
+
+fn serve<M: Machine + 'static>(
+    shard: &Rc<RefCell<Shard<M>>>,
+    stream: TcpStream,
+    peer: SocketAddr,
+    listener: u16,
+    tls: Option<(Box<Tls>, String)>,
+) {
+    let (tls, principal) = tls.unzip();
     let (mut read, write) = stream.into_split();
     let id = shard.borrow_mut().turn(|shard| {
         let id = ConnectionId(shard.next_connection);
         shard.next_connection += 1;
         let now = shard.now.instant;
-        *shard.addresses.entry(peer.ip()).or_default() += 1;
-        shard
-            .connections
-            .insert(id, Connection::new(write, peer, now));
+        let mut connection = Connection::new(write, peer, now);
+        connection.tls = tls;
+        connection.unauthenticated_since = shard.security.uses_sasl(listener).then_some(now);
+        shard.connections.insert(id, connection);
         shard.feed(Input::Connected {
             connection: id,
             peer,
             listener,
         });
+        if let Some(name) = principal {
+            shard.machine.on_peer_certificate(id, &name);
+        }
         id
     });
     let shard = Rc::clone(shard);
@@ -73,7 +105,7 @@ fn admit<M: Machine + 'static>(
 
 impl<M: Machine> Shard<M> {
     fn is_full(&self, listener: u16) -> bool {
-        let held = self.connections.len();
+        let held = self.connections.len() + self.handshakes;
         if self.limits.listeners_of_nodes.is_empty() {
             return held >= self.limits.connections_max;
         }
@@ -83,6 +115,15 @@ impl<M: Machine> Shard<M> {
         match self.limits.listeners_of_nodes.contains(&listener) {
             true => held >= self.connections_room,
             false => held >= self.limits.connections_max.min(room),
+        }
+    }
+
+    pub(super) fn release_address(&mut self, peer: SocketAddr) {
+        if let Some(held) = self.addresses.get_mut(&peer.ip()) {
+            *held -= 1;
+            if *held == 0 {
+                self.addresses.remove(&peer.ip());
+            }
         }
     }
 

@@ -11,7 +11,7 @@ use bytes::BufMut;
 use seedlog_core::{
     broker::Input,
     ids::ConnectionId,
-    protocol::FrameStage,
+    protocol::{FrameLimits, FrameStage},
     storage::{FileId, Frame, StorageFault},
     time::Instant,
 };
@@ -29,12 +29,15 @@ use super::{
     outbound::{Flushed, Outbound},
     tasks::wake_after_io,
 };
-use crate::machine::Machine;
+use crate::{machine::Machine, tls::Tls};
 
 /// What the shard knows about a connection. The half of the socket that reads belongs to the connection's task.
 pub(super) struct Connection {
     pub(super) write: OwnedWriteHalf,
     peer: SocketAddr,
+    pub(super) tls: Option<Box<Tls>>,
+    /// Set on a SASL listener until the machine has authenticated the peer.
+    pub(super) unauthenticated_since: Option<Instant>,
     pub(super) inbound: Inbound,
     pub(super) outbound: Outbound,
     /// The machine's budget for it is used up.
@@ -72,6 +75,8 @@ impl Connection {
         Self {
             write,
             peer,
+            tls: None,
+            unauthenticated_since: None,
             inbound: Inbound::default(),
             outbound: Outbound::default(),
             paused: false,
@@ -124,6 +129,17 @@ impl Connection {
     /// Returns whether frames may be taken: nobody who does not read answers gets to ask more.
     fn may_read(&self) -> bool {
         !self.paused && !self.closing && self.outbound.bytes() < UNSENT_BYTES_MAX
+    }
+
+    const fn expected<'a>(&self, limits: &'a FrameLimits) -> Expected<'a> {
+        match self.answer_bytes_max {
+            Some(bytes_max) => Expected::Answers { bytes_max },
+            None if self.unauthenticated_since.is_some() => {
+                Expected::Requests(limits, FrameStage::Unauthenticated)
+            }
+            None if self.answered => Expected::Requests(limits, FrameStage::Established),
+            None => Expected::Requests(limits, FrameStage::First),
+        }
     }
 
     fn socket(&self) -> &TcpStream {
@@ -186,13 +202,10 @@ impl<M: Machine> Shard<M> {
             if !connection.may_read() {
                 return Step::Again;
             }
-            let expected = match connection.answer_bytes_max {
-                Some(bytes_max) => Expected::Answers { bytes_max },
-                None if connection.answered => {
-                    Expected::Requests(&self.limits.frames, FrameStage::Established)
-                }
-                None => Expected::Requests(&self.limits.frames, FrameStage::First),
-            };
+            connection
+                .unauthenticated_since
+                .take_if(|_| self.machine.is_authenticated(id));
+            let expected = connection.expected(&self.limits.frames);
             let total = match connection.inbound.next(&expected) {
                 Next::Frame(bytes) => {
                     frames += 1;
@@ -245,7 +258,8 @@ impl<M: Machine> Shard<M> {
             return Poll::Pending;
         };
         // Asked first, so that a connection with nothing to read needs no buffer.
-        if read.as_ref().poll_read_ready(context).is_pending() {
+        let has_input = connection.tls.as_deref().is_some_and(Tls::has_input);
+        if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
             let scarce = self.memory.partial_bytes > self.limits.partial_bytes_max / 2;
             connection.inbound.rest(&mut self.buffers, scarce);
             self.account(id);
@@ -258,11 +272,18 @@ impl<M: Machine> Shard<M> {
             return Poll::Pending;
         };
         let trusted = connection.answered;
-        let room = connection
+        let mut room = connection
             .inbound
             .make_room(&mut self.buffers, total, trusted);
+        if connection.tls.is_some() {
+            room = room.min(SHARE_BYTES);
+        }
+        let peer = connection.peer;
         let mut target = connection.inbound.buffer().limit(room);
-        let polled = pin!(read.read_buf(&mut target)).poll(context);
+        let polled = match &mut connection.tls {
+            Some(tls) => tls.poll_read(read.as_ref(), context, &mut target),
+            None => pin!(read.read_buf(&mut target)).poll(context),
+        };
         if polled.is_pending() {
             connection.inbound.rest(&mut self.buffers, false);
         }
@@ -288,6 +309,7 @@ impl<M: Machine> Shard<M> {
                 })
             }
             Poll::Ready(Err(error)) => {
+                self.log_tls_failure(None, &peer.to_string(), &error);
                 tracing::debug!(%error, connection = id.0, "connection failed");
                 self.drop_connection(id);
                 Poll::Pending
@@ -346,7 +368,9 @@ impl<M: Machine> Shard<M> {
         };
         let before = connection.outbound.bytes();
         let was_held_up = !connection.may_read();
-        let flushed = connection.outbound.flush(connection.write.as_ref());
+        let flushed = connection
+            .outbound
+            .flush(connection.write.as_ref(), connection.tls.as_deref_mut());
         let moved = connection.outbound.bytes() != before;
         if moved {
             connection.active = self.now.instant;
@@ -410,13 +434,11 @@ impl<M: Machine> Shard<M> {
             return false;
         };
         self.memory.partial_bytes = self.memory.partial_bytes.saturating_sub(connection.memory);
-        if !connection.is_dialled()
-            && let Some(held) = self.addresses.get_mut(&connection.peer.ip())
-        {
-            *held -= 1;
-            if *held == 0 {
-                self.addresses.remove(&connection.peer.ip());
-            }
+        if !connection.is_dialled() {
+            self.release_address(connection.peer);
+        }
+        if let Some(tls) = &mut connection.tls {
+            tls.close(connection.write.as_ref());
         }
         self.end_overdraft(id);
         if connection.memory > 0 {

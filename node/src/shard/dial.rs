@@ -16,7 +16,10 @@ use tokio::{
 };
 
 use super::{Shard, connection::Connection};
-use crate::machine::Machine;
+use crate::{
+    machine::Machine,
+    tls::{Connector, Tls},
+};
 
 /// A connection that the machine wants.
 #[derive(Debug)]
@@ -25,6 +28,7 @@ struct Order {
     host: String,
     port: u16,
     frame_bytes_max: usize,
+    tls: Option<Connector>,
 }
 
 /// Connections that are not there yet.
@@ -50,13 +54,14 @@ pub(super) async fn dial<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>) {
 
 async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Order) {
     let id = order.id;
-    let connected = TcpStream::connect((order.host.as_str(), order.port)).await;
-    let admitted = connected.and_then(|stream| admit(&shard, stream, &order));
+    let connected = open(&order).await;
+    let admitted = connected.and_then(|(stream, tls)| admit(&shard, stream, tls, &order));
     let mut read = match admitted {
         Ok(read) => read,
         Err(error) => {
             tracing::debug!(%error, host = order.host, port = order.port, "cannot connect to node");
             let mut shard = shard.borrow_mut();
+            shard.log_tls_failure(None, &format!("{}:{}", order.host, order.port), &error);
             if shard.dials.under_way.remove(&id).is_some() {
                 shard.turn(|shard| shard.feed(Input::Closed { connection: id }));
             }
@@ -66,19 +71,30 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Orde
     poll_fn(|context| shard.borrow_mut().poll_connection(id, &mut read, context)).await;
 }
 
+async fn open(order: &Order) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
+    let stream = TcpStream::connect((order.host.as_str(), order.port)).await?;
+    stream.set_nodelay(true)?;
+    let tls = match &order.tls {
+        Some(connector) => Some(connector.connect(&stream, &order.host).await?),
+        None => None,
+    };
+    Ok((stream, tls))
+}
+
 fn admit<M: Machine + 'static>(
     shard: &Rc<RefCell<Shard<M>>>,
     stream: TcpStream,
+    tls: Option<Box<Tls>>,
     order: &Order,
 ) -> io::Result<tokio::net::tcp::OwnedReadHalf> {
-    stream.set_nodelay(true)?;
     let peer = stream.peer_addr()?;
     let (read, write) = stream.into_split();
     let id = order.id;
     shard.borrow_mut().turn(|shard| {
         shard.dials.under_way.remove(&id);
         let now = shard.now.instant;
-        let connection = Connection::dialled(write, peer, now, order.frame_bytes_max);
+        let mut connection = Connection::dialled(write, peer, now, order.frame_bytes_max);
+        connection.tls = tls;
         shard.connections.insert(id, connection);
         shard.feed(Input::Dialled { connection: id });
     });
@@ -109,6 +125,10 @@ impl<M: Machine> Shard<M> {
             host,
             port,
             frame_bytes_max,
+            tls: self
+                .machine
+                .dialled_listener(id)
+                .and_then(|kind| self.security.connector(kind)),
         });
         if let Some(waker) = self.dials.waker.take() {
             waker.wake();

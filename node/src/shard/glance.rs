@@ -23,7 +23,11 @@ impl<M: Machine> Shard<M> {
         if total > READ_BYTES || !self.has_memory(id, total) {
             return false;
         }
-        let Some(connection) = self.connections.get_mut(&id) else {
+        let Some(connection) = self
+            .connections
+            .get_mut(&id)
+            .filter(|connection| connection.tls.is_none())
+        else {
             return false;
         };
         self.glance.resize(READ_BYTES, 0);

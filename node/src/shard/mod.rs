@@ -24,6 +24,7 @@ use crate::{
     files::{Done, Files, LogDirError, descriptors_share},
     machine::Machine,
     monitor::Monitor,
+    tls::NodeSecurity,
 };
 
 mod accept;
@@ -36,6 +37,7 @@ mod memory;
 mod monitoring;
 mod outbound;
 mod put_off;
+mod security;
 mod tasks;
 mod throttle;
 
@@ -84,6 +86,7 @@ impl Default for Limits {
 #[derive(Debug)]
 pub struct Ground {
     pub(crate) monitor: Monitor,
+    pub(crate) security: NodeSecurity,
     files: Files,
     done: UnboundedReceiver<Done>,
     listeners: Vec<TcpListener>,
@@ -112,6 +115,7 @@ impl Ground {
         let files = Files::open(log_dirs, share, sender)?;
         Ok(Self {
             monitor: Monitor::default(),
+            security: NodeSecurity::default(),
             files,
             done,
             listeners,
@@ -142,6 +146,7 @@ pub fn serve<M: Machine + 'static>(
         .build()?;
     let Ground {
         monitor,
+        security,
         files,
         done,
         listeners,
@@ -160,6 +165,9 @@ pub fn serve<M: Machine + 'static>(
         connections_room,
         connections: HashMap::new(),
         addresses: HashMap::new(),
+        security,
+        handshakes: 0,
+        tls_failures: Throttle::default(),
         next_connection: 0,
         dials: Dials::default(),
         buffers: Buffers::default(),
@@ -204,6 +212,10 @@ struct Shard<M> {
     connections: HashMap<ConnectionId, Connection>,
     /// Connections held per address.
     addresses: HashMap<std::net::IpAddr, usize>,
+    security: NodeSecurity,
+    /// Accepted sockets that are still in their TLS handshake.
+    handshakes: usize,
+    tls_failures: Throttle,
     next_connection: u64,
     /// Connections that the machine asked for and that are not there yet.
     dials: Dials,

@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     io::{self, IoSlice},
+    os::unix::fs::FileExt,
     sync::Arc,
 };
 
@@ -13,6 +14,7 @@ use tokio::{io::Interest, net::TcpStream};
 use crate::{
     files::{Files, OpenFile, OpenRange, fault},
     sys::{self, fill_cached},
+    tls::{RECORDS_BYTES_MAX, Tls},
 };
 
 /// What was promised to a connection and not yet sent.
@@ -104,7 +106,7 @@ impl Outbound {
     }
 
     /// Sends what the socket takes, but no more than one share of the thread's time.
-    pub(super) fn flush(&mut self, stream: &TcpStream) -> Flushed {
+    pub(super) fn flush(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Flushed {
         let mut share = SHARE_BYTES;
         loop {
             if self.warming {
@@ -118,7 +120,11 @@ impl Outbound {
                 return Flushed::Share;
             }
             let sent = match first {
-                Piece::Bytes(_) => self.send_bytes(stream),
+                Piece::Bytes(_) => self.send_bytes(stream, tls.as_deref_mut()),
+                Piece::Range(_) if tls.is_some() => match self.read_range() {
+                    Ok(()) => continue,
+                    Err(stopped) => return stopped,
+                },
                 Piece::Range(_) => match self.send_range(stream, share) {
                     Ok(sent) => sent,
                     Err(stopped) => return stopped,
@@ -159,7 +165,7 @@ impl Outbound {
     }
 
     /// Sends the bytes at the front with one call.
-    fn send_bytes(&mut self, stream: &TcpStream) -> io::Result<usize> {
+    fn send_bytes(&mut self, stream: &TcpStream, tls: Option<&mut Tls>) -> io::Result<usize> {
         let mut slices = [IoSlice::new(&[]); SLICES_MAX];
         let mut count = 0;
         let mut more = false;
@@ -177,8 +183,9 @@ impl Outbound {
                 }
             }
         }
-        let sent = stream.try_io(Interest::WRITABLE, || {
-            sys::send(stream, &slices[..count], more)
+        let sent = stream.try_io(Interest::WRITABLE, || match tls {
+            Some(tls) => tls.write(stream, &slices[..count]),
+            None => sys::send(stream, &slices[..count], more),
         })?;
         self.advance(sent);
         Ok(sent)
@@ -279,12 +286,46 @@ impl Outbound {
         })
     }
 
+    /// Replaces the start of the range at the front by its bytes, for encryption.
+    fn read_range(&mut self) -> Result<(), Flushed> {
+        let Some(Piece::Range(range)) = self.pieces.front_mut() else {
+            unreachable!("the front piece is a range");
+        };
+        let mut bytes = vec![0; range.left.min(RECORDS_BYTES_MAX)];
+        let is_read = if !range.is_intact() {
+            Err(io::ErrorKind::UnexpectedEof.into())
+        } else if range.at + bytes.len() as u64 <= range.warm_up_to {
+            range
+                .source
+                .read_exact_at(&mut bytes, range.at)
+                .map(|()| true)
+        } else {
+            fill_cached(&range.source, range.at, &mut bytes)
+        };
+        if !is_read.map_err(|error| Flushed::Unreadable(range.id, fault(&error)))? {
+            let (at, len) = (range.at, range.left.min(CHUNK_BYTES));
+            range.warm_up_to = at + len as u64;
+            self.warming = true;
+            return Err(Flushed::Cold {
+                source: Arc::clone(&range.source),
+                at,
+                len,
+            });
+        }
+        range.advance(bytes.len());
+        if range.left == 0 {
+            self.pieces.pop_front();
+        }
+        self.pieces.push_front(Piece::Bytes(Bytes::from(bytes)));
+        Ok(())
+    }
+
     fn send_uncached(&mut self) -> Result<io::Result<usize>, Flushed> {
         let Some(Piece::Range(range)) = self.pieces.front() else {
             return Ok(Ok(0));
         };
         let mut bytes = vec![0; range.left];
-        match std::os::unix::fs::FileExt::read_exact_at(&**range.source, &mut bytes, range.at) {
+        match range.source.read_exact_at(&mut bytes, range.at) {
             Ok(()) => {
                 self.pieces[0] = Piece::Bytes(Bytes::from(bytes));
                 Ok(Err(io::ErrorKind::Interrupted.into()))

@@ -18,7 +18,9 @@ use tokio::{
     time::{Sleep, sleep_until},
 };
 
-use super::{Shard, accept::accept, dial::dial, monitoring::serve_queries};
+use super::{
+    Shard, accept::accept, dial::dial, monitoring::serve_queries, security::reload_certificates,
+};
 use crate::{files::Done, machine::Machine, signals::StopSignals};
 
 /// Where the wish to stop comes from. The first asks for an orderly stop, the second ends it at once.
@@ -63,6 +65,7 @@ pub(super) async fn run<M: Machine + 'static>(
     spawn_local(timer(Rc::clone(&shard)));
     spawn_local(put_off(Rc::clone(&shard)));
     spawn_local(dial(Rc::clone(&shard)));
+    spawn_local(reload_certificates(Rc::clone(&shard)));
     spawn_local(sweep(Rc::clone(&shard)));
     spawn_local(serve_queries(Rc::clone(&shard)));
     shard.borrow_mut().start_monitoring();
@@ -239,6 +242,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
         shard.files.ask_for_space();
         shard.tick_monitoring();
         shard.turn(Shard::drop_silent);
+        shard.turn(Shard::drop_unauthenticated);
     }
 }
 

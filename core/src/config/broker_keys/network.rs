@@ -15,9 +15,9 @@ use crate::config::{
 pub(super) const KEYS: &[ConfigKey] = &[
     key("advertised.listeners", List, None, AnyList { empty: false }, ReadOnly, "Addresses given to clients and peers; defaults to listeners."),
     known("background.threads", Int, Some("10"), AtLeast(1), ClusterWide),
-    known("connection.failed.authentication.delay.ms", Int, Some("100"), AtLeast(0), ReadOnly),
+    key("connection.failed.authentication.delay.ms", Int, Some("100"), AtLeast(0), ReadOnly, "Delay before the response to a failed SASL authentication."),
     key("connections.max.idle.ms", Long, Some("600000"), Any, ReadOnly, "How long an idle connection is kept."),
-    known("connections.max.reauth.ms", Long, Some("0"), Any, ReadOnly),
+    key("connections.max.reauth.ms", Long, Some("0"), Any, ReadOnly, "Lifetime of a SASL session; 0 is unlimited."),
     known("early.start.listeners", List, None, AnyList { empty: true }, ReadOnly),
     key("fetch.max.bytes", Int, Some("57671680"), AtLeast(1_024), ReadOnly, "Maximum size of a Fetch response.").without_effect(),
     known("fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),

@@ -14,6 +14,7 @@ pub(crate) mod client_quotas;
 mod config_target;
 mod create_partitions;
 mod create_topics;
+pub(crate) mod credentials;
 mod delete_topics;
 mod describe_configs;
 mod elect_leaders;

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use crate::{config::OverrideMap, controller::records::ConfigV1};
+use crate::{
+    config::{OverrideMap, redacted},
+    controller::records::ConfigV1,
+};
 
 /// What a config belongs to, with Kafka's number of the kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,9 +89,21 @@ impl fmt::Display for ConfigResource {
 pub(super) static NO_CONFIGS: OverrideMap = OverrideMap::new();
 
 /// All dynamic configs.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Configs {
     by_resource: BTreeMap<ConfigResource, Arc<OverrideMap>>,
+}
+
+impl fmt::Debug for Configs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map()
+            .entries(
+                self.by_resource
+                    .iter()
+                    .map(|(resource, configs)| (resource, redacted(configs))),
+            )
+            .finish()
+    }
 }
 
 impl Configs {

@@ -9,6 +9,7 @@ mod access;
 mod balancing;
 mod cluster;
 mod configs;
+mod credentials;
 mod index;
 mod offline;
 mod partition;
@@ -161,6 +162,7 @@ pub struct MetadataImage {
     topics: Topics,
     balancing: balancing::Balancing,
     configs: Configs,
+    pub(crate) credentials: credentials::Credentials,
     access: access::Access,
     group_configs: BTreeMap<String, OverrideMap>,
     next_producer_id: i64,
@@ -228,6 +230,8 @@ impl MetadataImage {
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),
             Record::RemoveTopic(record) => self.replay_remove_topic(record.topic_id),
             Record::Config(record) => self.replay_config(record),
+            Record::ScramCredential(record) => Ok(self.credentials.set(record)),
+            Record::RemoveScramCredential(record) => Ok(self.credentials.remove(record)),
             Record::GroupConfig(record) => {
                 self.replay_group_config(record);
                 Ok(Change::None)

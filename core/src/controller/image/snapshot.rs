@@ -79,6 +79,7 @@ impl MetadataImage {
             }
         }
         self.balancing.for_each_record(emit);
+        self.credentials.for_each_record(emit);
         self.for_each_config(emit);
         let next_producer_id = self.next_producer_id;
         if next_producer_id > 0 {

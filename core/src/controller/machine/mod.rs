@@ -33,8 +33,8 @@ use super::{
     decide::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
         alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
-        create_partitions, create_topics, delete_topics, elect_leaders, replace_configs,
-        update_features,
+        create_partitions, create_topics, credentials::alter_credentials, delete_topics,
+        elect_leaders, replace_configs, update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -234,6 +234,9 @@ impl Controller {
             AnyRequest::DeleteAcls(ref data) => acls::delete(image, data).map(AnyReply::response),
             AnyRequest::AlterClientQuotas(ref data) => {
                 client_quotas::alter(image, data).map(AnyReply::response)
+            }
+            AnyRequest::AlterCredentials(ref data) => {
+                alter_credentials(image, data).map(AnyReply::response)
             }
             AnyRequest::ReplaceConfigs(ref data) => {
                 replace_configs(image, &self.context(), data).map(AnyReply::response)

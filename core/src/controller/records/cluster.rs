@@ -1,8 +1,13 @@
 //! Bodies of the records about the cluster and its nodes. Frozen: a change is a new version beside the old one.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
-use crate::ids::{NodeId, Uuid};
+use crate::{
+    config::redact,
+    ids::{NodeId, Uuid},
+};
 
 /// Nothing; moves the end of the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +119,7 @@ pub struct UnregisterBrokerV1 {
 }
 
 /// One config of one resource; no value removes it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigV1 {
     /// Kafka's number of the resource's type: 2 topic, 4 broker.
     pub resource_type: i8,
@@ -124,6 +129,20 @@ pub struct ConfigV1 {
     pub name: String,
     /// Its value.
     pub value: Option<String>,
+}
+
+impl fmt::Debug for ConfigV1 {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigV1")
+            .field("resource_type", &self.resource_type)
+            .field("resource_name", &self.resource_name)
+            .field("name", &self.name)
+            .field(
+                "value",
+                &self.value.as_deref().map(|value| redact(&self.name, value)),
+            )
+            .finish()
+    }
 }
 
 /// Allocates the producer ids below `next_producer_id` that no earlier record allocated.

@@ -9,6 +9,7 @@ mod access;
 mod balancing;
 mod cluster;
 mod codec;
+mod credentials;
 mod topics;
 
 pub use self::{
@@ -19,6 +20,7 @@ pub use self::{
         FeatureRangeV1, GroupConfigV1, NoOpV1, ProducerIdsV1, RegisterBrokerV1, UnregisterBrokerV1,
         VoterV1, VotersV1,
     },
+    credentials::{RemoveScramCredentialV1, ScramCredentialV1},
     topics::{ClearElrV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1},
 };
 
@@ -176,6 +178,10 @@ records! {
     ProducerIds(ProducerIdsV1) = 14 v 1 level 2,
     /// A group config is set or removed.
     GroupConfig(GroupConfigV1) = 15 v 1 level 2,
+    /// A SCRAM credential is set.
+    ScramCredential(ScramCredentialV1) = 26 v 1 level 3,
+    /// A SCRAM credential is deleted.
+    RemoveScramCredential(RemoveScramCredentialV1) = 27 v 1 level 3,
     /// Partitions are taken from the balancer, or returned to it.
     ManualAssignment(ManualAssignmentV1) = 16 v 1 level 3,
     /// The balancer's goals.

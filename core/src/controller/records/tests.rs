@@ -17,6 +17,7 @@ fn samples() -> Vec<Record> {
     [
         cluster_samples(),
         topic_samples(),
+        credential_samples(),
         balancing_samples(),
         access_samples(),
     ]
@@ -56,6 +57,23 @@ fn access_samples() -> Vec<Record> {
             client_id: None,
             key: "k".into(),
             value: Some(5),
+        }
+        .into(),
+    ]
+}
+
+fn credential_samples() -> Vec<Record> {
+    let credential = crate::security::Credential {
+        salt: vec![0xaa],
+        stored_key: vec![0xbb],
+        server_key: vec![0xcc],
+        iterations: 4096,
+    };
+    vec![
+        ScramCredentialV1::new("u".into(), 2, credential).into(),
+        RemoveScramCredentialV1 {
+            user: "u".into(),
+            mechanism: 2,
         }
         .into(),
     ]

@@ -15,6 +15,7 @@ mod memory;
 mod restrictions;
 
 use self::memory::{Pinned, PinnedMemory};
+use super::authentication::Session;
 use crate::{
     boundary::Output, config::MemoryBudget, event::Event, ids::ConnectionId, request::RequestToken,
     storage::Frame, time::Instant,
@@ -58,6 +59,7 @@ struct InFlight {
 struct Connection {
     listener: u16,
     peer: IpAddr,
+    session: Session,
     in_flight: VecDeque<InFlight>,
     backlog: VecDeque<Bytes>,
     bytes: usize,
@@ -82,6 +84,7 @@ impl Connection {
         Self {
             listener,
             peer,
+            session: Session::default(),
             in_flight: VecDeque::new(),
             backlog: VecDeque::new(),
             bytes: 0,
@@ -378,6 +381,19 @@ impl Connections {
         self.connections
             .get(&connection)
             .map(|state| state.listener)
+    }
+
+    pub(super) fn session(&self, connection: ConnectionId) -> Option<&Session> {
+        Some(&self.connections.get(&connection)?.session)
+    }
+
+    /// Also returns the index of the listener.
+    pub(super) fn session_mut(
+        &mut self,
+        connection: ConnectionId,
+    ) -> Option<(usize, &mut Session)> {
+        let state = self.connections.get_mut(&connection)?;
+        Some((state.listener.into(), &mut state.session))
     }
 
     /// Returns where a connection comes from; nowhere, once it is closed.

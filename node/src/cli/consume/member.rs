@@ -19,7 +19,11 @@ use tokio::{
 
 use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writer::Writer};
 use crate::{
-    cli::{bootstrap::CommandError, output::complain, troubles::Troubles},
+    cli::{
+        bootstrap::{CommandError, retriable},
+        output::complain,
+        troubles::Troubles,
+    },
     client::{Driver, Happening},
 };
 
@@ -52,7 +56,7 @@ pub(super) async fn run(
     let mut member = Member {
         args,
         group,
-        driver: Driver::new(
+        driver: args.bootstrap.driver(
             GroupConsumer::new(client, args.consumer_config(), config)
                 .with_isolation_level(args.isolation_level),
             frame_bytes_max,
@@ -149,7 +153,7 @@ impl Member<'_> {
                 written = self.writer.write_next(), if !self.writer.is_idle() => self.store(written)?,
                 happening = self.driver.next() => match happening {
                     Happening::Event(event) => self.on_event(event)?,
-                    Happening::CannotConnect { to, error } => self.troubles.tell(&to, error),
+                    Happening::CannotConnect { to, error } => self.troubles.tell(&to, retriable(&to, error)?),
                 },
                 _ = tick.tick(), if self.writer.is_idle() => if let Some(result) = self.check_timeout() {
                     return result;

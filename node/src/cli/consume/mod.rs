@@ -26,7 +26,7 @@ use tokio::{
 
 use self::format::Format;
 use super::{
-    bootstrap::{Bootstrap, CommandError, block_on},
+    bootstrap::{Bootstrap, CommandError, block_on, retriable},
     output::{complain, remark},
     troubles::Troubles,
 };
@@ -194,7 +194,7 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
     }
     let work = Work {
         args,
-        driver: Driver::new(consumer, frame_bytes_max),
+        driver: args.bootstrap.driver(consumer, frame_bytes_max),
         out: BufWriter::with_capacity(64 << 10, io::stdout().lock()),
         format: args.format.format(),
         left: args.max_messages.unwrap_or(u64::MAX),
@@ -255,7 +255,9 @@ impl Work<'_> {
             };
             match happening {
                 Happening::Event(event) => self.happened(event)?,
-                Happening::CannotConnect { to, error } => self.troubles.tell(&to, error),
+                Happening::CannotConnect { to, error } => {
+                    self.troubles.tell(&to, retriable(&to, error)?)
+                }
             }
         }
         self.out.flush()?;

@@ -27,7 +27,7 @@ use tokio::{
 
 use self::{lines::Lines, progress::Progress};
 use super::{
-    bootstrap::{Bootstrap, CommandError, block_on},
+    bootstrap::{Bootstrap, CommandError, block_on, retriable},
     output::complain,
 };
 use crate::client::{Driver, Happening, Unsent};
@@ -144,7 +144,9 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
     });
     let work = Work {
         args,
-        driver: Driver::new(producer, ClientConfig::CONTROL_BYTES_MAX),
+        driver: args
+            .bootstrap
+            .driver(producer, ClientConfig::CONTROL_BYTES_MAX),
         progress: Progress::new(args.quiet),
         topic: TopicName::new(&args.topic),
         headers: headers.collect(),
@@ -273,7 +275,7 @@ impl Work<'_> {
     fn happened(&mut self, happening: Happening<DeliveryReport>) -> Result<(), CommandError> {
         match happening {
             Happening::CannotConnect { to, error } => {
-                self.progress.trouble(&to, error);
+                self.progress.trouble(&to, retriable(&to, error)?);
                 Ok(())
             }
             Happening::Event(report) => match report.outcome {

@@ -1,0 +1,71 @@
+//! The broker's interface to a driver that terminates TLS, and the routing of SASL steps on links.
+
+use super::{Broker, Output};
+use crate::{
+    config::{OverrideMap, is_dynamic_store_setting},
+    event::Event,
+    ids::ConnectionId,
+    protocol::Listener,
+    security::ClientStep,
+    storage::Frame,
+};
+
+impl Broker {
+    /// Reports the TLS handshake of an accepted connection, after `Input::Connected` and before its first frame. `name` is the
+    /// principal of the verified client certificate, or `ANONYMOUS` without one. A TLS listener serves no connection without it.
+    pub fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
+        self.frontend.on_peer_certificate(connection, name);
+    }
+
+    /// Returns whether a connection to a SASL listener has authenticated.
+    #[must_use]
+    pub fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        self.frontend.is_authenticated(connection)
+    }
+
+    /// Returns the kind of listener that an [`Output::Dial`] leads to; `None` once the broker has closed the connection.
+    #[must_use]
+    pub fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
+        self.links.target(connection).map(|(_, kind)| kind)
+    }
+
+    /// Returns the key store and trust store settings that were altered at run time.
+    #[must_use]
+    pub fn dynamic_tls_settings(&self) -> OverrideMap {
+        let layers = self
+            .cluster
+            .iter()
+            .map(|cluster| cluster.image().layers(&self.fixed, self.config.node_id));
+        let stores = layers
+            .flat_map(|layers| layers.per_broker())
+            .filter(|(name, _)| is_dynamic_store_setting(name));
+        stores
+            .map(|(name, value)| (name.clone(), value.clone()))
+            .collect()
+    }
+
+    pub(super) fn settle_logins(&mut self) -> bool {
+        let mut busy = false;
+        while let Some((connection, step)) = self.links.logins.poll() {
+            match step {
+                ClientStep::Send(frame) => self.outputs.push_back(Output::Send {
+                    connection,
+                    frame: Frame::Whole(frame),
+                }),
+                ClientStep::Ready => {
+                    busy = true;
+                    self.links.on_ready(self.now.instant, connection);
+                }
+                ClientStep::Failed(reason) => {
+                    busy = true;
+                    if let Some((node, _)) = self.links.target(connection) {
+                        self.tell(Event::PeerLoginFailed { node, reason });
+                    }
+                    self.outputs.push_back(Output::Close { connection });
+                    self.links.on_closed(self.now.instant, connection);
+                }
+            }
+        }
+        busy
+    }
+}

@@ -1,0 +1,407 @@
+//! Decides whether a connection may send requests, and as which principal.
+//!
+//! | state of a SASL connection | accepts | anything else |
+//! | --- | --- | --- |
+//! | new | ApiVersions, SaslHandshake | closed |
+//! | in an exchange | SaslAuthenticate, or a bare token after SaslHandshake v0 | closed |
+//! | authenticated | any request; SaslHandshake starts a re-authentication (KIP-368) | |
+//! | expired | SaslHandshake | closed |
+//! | failed | nothing: the error is sent after a delay, then the connection is closed | |
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bytes::Bytes;
+use rand_chacha::ChaCha12Rng;
+
+use super::{Call, Frontend, RequestToken, Services};
+use crate::{
+    boundary::Output,
+    event::Event,
+    forwarding::Principal,
+    ids::ConnectionId,
+    protocol::{
+        ApiKey, ErrorCode, KafkaString, ResponseBody,
+        messages::{
+            SaslAuthenticateRequestData, SaslAuthenticateResponseData, SaslHandshakeRequestData,
+            SaslHandshakeResponseData,
+        },
+    },
+    security::{
+        Exchange, ListenerSecurity, Mechanism, Progress, Rejection,
+        UNAUTHENTICATED_FRAME_BYTES_MAX, generator,
+    },
+    storage::Frame,
+    time::Instant,
+};
+
+/// ApiVersions with its fallbacks, and the handshake.
+const REQUESTS_BEFORE_EXCHANGE_MAX: u8 = 8;
+
+/// The authentication state of one connection.
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    principal: Option<Arc<Principal>>,
+    has_tls: bool,
+    mechanism: Option<Mechanism>,
+    exchange: Option<Box<Exchange>>,
+    /// After SaslHandshake v0, tokens travel without a request header.
+    has_bare_tokens: bool,
+    expires: Option<Instant>,
+    early_requests: u8,
+    has_failed: bool,
+}
+
+/// The settings of all listeners, and the failures that wait for their delay.
+#[derive(Debug)]
+pub(crate) struct Authenticator {
+    listeners: Vec<ListenerSecurity>,
+    rng: ChaCha12Rng,
+    failures: BTreeMap<(Instant, ConnectionId), Option<(Call, ResponseBody)>>,
+}
+
+impl Authenticator {
+    pub(crate) fn new(listeners: Vec<ListenerSecurity>, seed: [u8; 32]) -> Self {
+        Self {
+            listeners,
+            rng: generator(seed, "server nonces"),
+            failures: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.failures.keys().next().map(|(due, _)| *due)
+    }
+}
+
+enum Admission {
+    Request,
+    BareToken,
+    Reject(String),
+}
+
+impl Session {
+    fn admit(&mut self, listener: &ListenerSecurity, now: Instant, frame: &Bytes) -> Admission {
+        if listener.protocol.uses_tls() && !self.has_tls {
+            return Admission::Reject(
+                "the driver reported no TLS handshake on a TLS listener".to_owned(),
+            );
+        }
+        let is_current = self.principal.is_some()
+            && self.exchange.is_none()
+            && self.expires.is_none_or(|at| now <= at);
+        if !listener.protocol.uses_sasl() || is_current {
+            return Admission::Request;
+        }
+        let api = frame
+            .first_chunk()
+            .and_then(|key| ApiKey::from_i16(i16::from_be_bytes(*key)));
+        let in_exchange = self.exchange.is_some();
+        Admission::Reject(match api {
+            _ if self.principal.is_some() && !in_exchange && api != Some(ApiKey::SaslHandshake) => {
+                "the SASL session expired without re-authentication (connections.max.reauth.ms)"
+                    .to_owned()
+            }
+            _ if frame.len() > UNAUTHENTICATED_FRAME_BYTES_MAX => {
+                format!(
+                    "a request before authentication exceeds {UNAUTHENTICATED_FRAME_BYTES_MAX} bytes"
+                )
+            }
+            _ if in_exchange && self.has_bare_tokens => return Admission::BareToken,
+            Some(ApiKey::SaslAuthenticate) if in_exchange => return Admission::Request,
+            Some(ApiKey::ApiVersions | ApiKey::SaslHandshake) if !in_exchange => {
+                self.early_requests += 1;
+                if self.early_requests <= REQUESTS_BEFORE_EXCHANGE_MAX {
+                    return Admission::Request;
+                }
+                format!(
+                    "more than {REQUESTS_BEFORE_EXCHANGE_MAX} requests before the SASL exchange"
+                )
+            }
+            Some(api) => format!(
+                "unexpected {api:?} request before SASL authentication; check the client's security.protocol"
+            ),
+            None => "unknown request before SASL authentication".to_owned(),
+        })
+    }
+}
+
+fn user(name: &str) -> Arc<Principal> {
+    Arc::new(Principal {
+        name: name.to_owned(),
+        ..Principal::anonymous()
+    })
+}
+
+impl Frontend {
+    pub(crate) fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
+        if let Some((listener, session)) = self.session(connection) {
+            session.has_tls = true;
+            // With SASL_SSL the principal is the SASL user.
+            if !listener.protocol.uses_sasl() {
+                session.principal = Some(user(name));
+            }
+        }
+    }
+
+    pub(crate) fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        self.connections
+            .session(connection)
+            .is_some_and(|session| session.principal.is_some())
+    }
+
+    fn session(&mut self, connection: ConnectionId) -> Option<(&ListenerSecurity, &mut Session)> {
+        let (listener, session) = self.connections.session_mut(connection)?;
+        Some((self.authenticator.listeners.get(listener)?, session))
+    }
+}
+
+/// Returns the principal of a request that may be decoded and executed; any other frame is dealt with here.
+pub(super) fn admit(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    token: RequestToken,
+    frame: &Bytes,
+) -> Option<Arc<Principal>> {
+    let Some((listener, session)) = frontend.session(token.connection) else {
+        frontend.close(services.outputs, token, "unknown listener".to_owned());
+        return None;
+    };
+    if session.has_failed {
+        return None;
+    }
+    match session.admit(listener, services.now.instant, frame) {
+        Admission::Request => {
+            return Some(
+                session
+                    .principal
+                    .clone()
+                    .unwrap_or_else(|| Arc::clone(&frontend.anonymous)),
+            );
+        }
+        Admission::BareToken => match step(frontend, services, token.connection, frame) {
+            Ok((response, _)) => {
+                let length = u32::try_from(response.len())
+                    .expect("tokens are short")
+                    .to_be_bytes();
+                let frame = Bytes::from([&length[..], response.as_bytes()].concat());
+                frontend.send(services.outputs, token, Some(Frame::Whole(frame)));
+            }
+            Err(rejection) => fail(frontend, services, token.connection, rejection.reason, None),
+        },
+        Admission::Reject(reason) => {
+            report(frontend, services, token.connection, reason);
+            close(frontend, services, token.connection);
+        }
+    }
+    None
+}
+
+pub(super) fn handshake(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    request: &SaslHandshakeRequestData,
+) {
+    let connection = call.token.connection;
+    let response = SaslHandshakeResponseData::default();
+    let Some((listener, session)) = frontend
+        .session(connection)
+        .filter(|(listener, _)| listener.protocol.uses_sasl())
+    else {
+        return frontend.answer(
+            services,
+            call,
+            response.with_error_code(ErrorCode::IllegalSaslState.code()),
+        );
+    };
+    // Re-authentication cannot change the mechanism.
+    let mut enabled = listener
+        .mechanisms
+        .keys()
+        .filter(|it| session.mechanism.is_none_or(|first| first == **it));
+    let response = response.with_mechanisms(
+        enabled
+            .clone()
+            .map(|it| KafkaString::from_static(it.name()))
+            .collect(),
+    );
+    let Some(&mechanism) = enabled.find(|it| it.name() == request.mechanism.as_str()) else {
+        let response = response.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
+        let reason = format!(
+            "SASL mechanism {:.20} is not enabled",
+            request.mechanism.as_str()
+        );
+        return fail(
+            frontend,
+            services,
+            connection,
+            reason,
+            Some((call, response.into())),
+        );
+    };
+    session.mechanism = Some(mechanism);
+    session.exchange = Some(Box::new(Exchange::First(mechanism)));
+    session.has_bare_tokens = call.version == 0;
+    session.early_requests = 0;
+    frontend.answer(services, call, response);
+}
+
+pub(super) fn authenticate(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    call: Call,
+    request: &SaslAuthenticateRequestData,
+) {
+    let connection = call.token.connection;
+    let response = |code: ErrorCode, message: &str| {
+        SaslAuthenticateResponseData::default()
+            .with_error_code(code.code())
+            .with_error_message(Some(KafkaString::from(message.to_owned())))
+    };
+    let Some(Session {
+        exchange: Some(_),
+        mechanism: Some(mechanism),
+        principal,
+        ..
+    }) = frontend.connections.session(connection)
+    else {
+        let message = "SaslAuthenticate request received after successful authentication";
+        return frontend.answer(
+            services,
+            call,
+            response(ErrorCode::IllegalSaslState, message),
+        );
+    };
+    let (mechanism, again) = (
+        mechanism.name(),
+        if principal.is_some() { "re-" } else { "" },
+    );
+    match step(frontend, services, connection, &request.auth_bytes) {
+        Ok((token, lifetime_ms)) => {
+            let lifetime_ms = if call.version > 0 {
+                lifetime_ms.cast_signed()
+            } else {
+                0
+            };
+            let response = response(ErrorCode::None, "")
+                .with_auth_bytes(Bytes::from(token))
+                .with_session_lifetime_ms(lifetime_ms);
+            frontend.answer(services, call, response);
+        }
+        Err(Rejection { reason, message }) => {
+            let general = format!(
+                "Authentication failed during {again}authentication due to invalid credentials with SASL mechanism {mechanism}"
+            );
+            let response = response(
+                ErrorCode::SaslAuthenticationFailed,
+                message.unwrap_or(&general),
+            );
+            fail(
+                frontend,
+                services,
+                connection,
+                format!("{mechanism}: {reason}"),
+                Some((call, response.into())),
+            );
+        }
+    }
+}
+
+/// Advances the exchange of a connection. Returns the server's token and, with the last one, the session lifetime.
+fn step(
+    frontend: &mut Frontend,
+    services: &Services<'_>,
+    connection: ConnectionId,
+    token: &[u8],
+) -> Result<(String, u64), Rejection> {
+    let (listener, session) = frontend
+        .connections
+        .session_mut(connection)
+        .expect("the connection is in an exchange");
+    let (exchange, mechanism) = session
+        .exchange
+        .take()
+        .zip(session.mechanism)
+        .expect("the connection is in an exchange");
+    let Authenticator { listeners, rng, .. } = &mut frontend.authenticator;
+    let (listener, stored) = (&listeners[listener], &services.cluster.image().credentials);
+    let stepped = exchange.step(token, listener, |user, scram| stored.get(user, scram), rng);
+    match stepped {
+        Ok((token, Progress::Continue(exchange))) => {
+            session.exchange = Some(Box::new(exchange));
+            Ok((token, 0))
+        }
+        Ok((token, Progress::Authenticated(name))) => {
+            if session.principal.get_or_insert_with(|| user(&name)).name != name {
+                return Err(Rejection::new("re-authentication cannot change the user"));
+            }
+            let lifetime_ms = listener.mechanisms[&mechanism];
+            session.expires =
+                (lifetime_ms > 0).then(|| services.now.instant.plus_millis(lifetime_ms));
+            Ok((token, lifetime_ms))
+        }
+        Err(mut rejection) => {
+            if mechanism != Mechanism::Plain && stored.users().is_empty() {
+                rejection.reason += "; no SCRAM user is stored (seedlog.scram.initial.users applies only to a new cluster)";
+            }
+            Err(rejection)
+        }
+    }
+}
+
+/// Delays the response and the close, which slows down password guessing and reconnection loops.
+fn fail(
+    frontend: &mut Frontend,
+    services: &mut Services<'_>,
+    connection: ConnectionId,
+    reason: String,
+    response: Option<(Call, ResponseBody)>,
+) {
+    report(frontend, services, connection, reason);
+    let (listener, session) = frontend
+        .session(connection)
+        .expect("the connection has just sent a request");
+    *session = Session {
+        has_failed: true,
+        ..Session::default()
+    };
+    let due = services.now.instant.plus_millis(listener.failure_delay_ms);
+    frontend
+        .authenticator
+        .failures
+        .insert((due, connection), response);
+}
+
+pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
+    while frontend
+        .authenticator
+        .deadline()
+        .is_some_and(|due| due <= services.now.instant)
+        && let Some(((_, connection), response)) = frontend.authenticator.failures.pop_first()
+    {
+        if let Some((call, response)) = response {
+            frontend.answer(services, call, response);
+        }
+        close(frontend, services, connection);
+    }
+}
+
+fn close(frontend: &mut Frontend, services: &mut Services<'_>, connection: ConnectionId) {
+    frontend.connections.close(connection, services.outputs);
+    frontend.on_closed(connection, services.outputs);
+}
+
+fn report(
+    frontend: &Frontend,
+    services: &mut Services<'_>,
+    connection: ConnectionId,
+    reason: String,
+) {
+    services
+        .outputs
+        .push_back(Output::Event(Event::AuthenticationFailed {
+            peer: frontend.connections.peer(connection),
+            listener: frontend.listener_name(connection),
+            reason,
+        }));
+}

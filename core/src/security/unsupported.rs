@@ -1,0 +1,83 @@
+//! Fails closed: a secured node does not start with a security setting that it would ignore.
+
+use super::{SecurityProtocol, protocol::protocol_map};
+use crate::{
+    boundary::BrokerConfig,
+    config::{SecurityName, broker_key},
+};
+
+/// These tune mechanisms that cannot be enabled, or Java's TLS implementation. Ignoring them weakens nothing.
+const HARMLESS: [&str; 7] = [
+    "sasl.kerberos.",
+    "sasl.login.",
+    "sasl.oauthbearer.",
+    "ssl.allow.",
+    "ssl.keymanager.algorithm",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+];
+
+pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
+    let properties = &config.properties;
+    let own = config
+        .listeners
+        .iter()
+        .map(|listener| listener.name.as_str());
+    let used = own.chain([config.dialled_controller_listener()]);
+    if used
+        .clone()
+        .all(|name| SecurityProtocol::of_listener(properties, name) == SecurityProtocol::Plaintext)
+    {
+        return Ok(());
+    }
+    let mapped = protocol_map(properties).map(|(name, _)| name);
+    let listeners: Vec<String> = used.chain(mapped).map(str::to_ascii_lowercase).collect();
+    let has_providers = properties
+        .get("config.providers")
+        .is_some_and(|names| !names.trim().is_empty());
+    for (name, value) in properties {
+        let Some(parts) = SecurityName::parse(name) else {
+            continue;
+        };
+        let problem = if parts
+            .listener
+            .is_some_and(|name| !listeners.iter().any(|listener| listener == name))
+        {
+            Some("no listener has this name; the prefix takes it in lower case".to_owned())
+        } else if has_providers && value.contains("${") {
+            Some(
+                "config providers are not supported, so the placeholder would be used as the value"
+                    .to_owned(),
+            )
+        } else {
+            problem(&parts, value.trim())
+        };
+        if let Some(problem) = problem {
+            return Err(format!("{name}: {problem}"));
+        }
+    }
+    Ok(())
+}
+
+fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
+    let Some(key) = broker_key(name.base) else {
+        return Some("unknown security setting; correct or remove it".to_owned());
+    };
+    if name.base == "sasl.jaas.config" && name.mechanism.is_none() {
+        return Some(
+            "a broker needs the prefix listener.name.LISTENER.MECHANISM., in lower case".to_owned(),
+        );
+    }
+    if key.is_honoured() {
+        if name.mechanism.is_some()
+            && !matches!(name.base, "sasl.jaas.config" | "connections.max.reauth.ms")
+        {
+            return Some("this setting takes no mechanism prefix".to_owned());
+        }
+        return key.parse(value).err().map(|error| error.to_string());
+    }
+    let is_harmless = !name.base.ends_with(".class")
+        && HARMLESS.iter().any(|prefix| name.base.starts_with(prefix));
+    (!is_harmless && value != key.default_text().unwrap_or(""))
+        .then(|| "this security setting is not supported; remove it".to_owned())
+}

@@ -1,0 +1,113 @@
+//! A client's TLS and SASL settings, with the property names of Kafka's Java client.
+
+use std::{fs, path::Path};
+
+use seedlog_core::{
+    config::{OverrideMap, parse_properties},
+    security::{Login, SecurityProtocol},
+};
+
+use crate::tls::{self, Connector};
+
+const SETTINGS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.jaas.config"];
+
+/// How a client secures its connections. The default is plaintext.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSecurity {
+    pub(super) tls: Option<Connector>,
+    pub(super) login: Option<Login>,
+    ignored: Vec<String>,
+}
+
+/// A security setting that is invalid, unsupported or unreadable.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SecurityError(String);
+
+impl ClientSecurity {
+    pub(crate) const fn new(tls: Option<Connector>, login: Option<Login>) -> Self {
+        Self {
+            tls,
+            login,
+            ignored: Vec::new(),
+        }
+    }
+
+    /// Reads a properties file such as Kafka's tools take with `--command-config`.
+    ///
+    /// # Errors
+    /// If the file is unreadable, and as [`Self::from_properties`].
+    pub fn load(path: impl AsRef<Path>) -> Result<Self, SecurityError> {
+        let path = path.as_ref();
+        let bytes = fs::read(path)
+            .map_err(|error| SecurityError(format!("cannot read {}: {error}", path.display())))?;
+        let properties = parse_properties(&String::from_utf8_lossy(&bytes));
+        Self::from_properties(
+            properties
+                .into_iter()
+                .map(|property| (property.name, property.value)),
+        )
+    }
+
+    /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*`, and loads the stores that they name.
+    ///
+    /// # Errors
+    /// If one of them is invalid or unreadable, or another security property is set.
+    pub fn from_properties<K: Into<String>, V: Into<String>>(
+        properties: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, SecurityError> {
+        let properties = properties
+            .into_iter()
+            .map(|(name, value)| (name.into(), value.into()));
+        Self::read(&properties.collect()).map_err(SecurityError)
+    }
+
+    /// Returns the names of the given properties that have no effect.
+    #[must_use]
+    pub fn ignored(&self) -> &[String] {
+        &self.ignored
+    }
+
+    fn read(properties: &OverrideMap) -> Result<Self, String> {
+        let get = |name: &str| properties.get(name).map(|value| value.trim());
+        let protocol = SecurityProtocol::parse(get("security.protocol").unwrap_or("PLAINTEXT"));
+        let protocol = protocol
+            .ok_or("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")?;
+        let mut security = Self::default();
+        for name in properties.keys() {
+            let is_used = match name.split_once('.') {
+                Some(("security", _)) => true,
+                Some(("ssl" | "sasl", _)) if get("security.protocol").is_none() => {
+                    return Err(format!("{name} is set, but security.protocol is not"));
+                }
+                Some(("ssl", _)) => protocol.uses_tls(),
+                Some(("sasl", _)) => protocol.uses_sasl(),
+                _ => false,
+            };
+            if !is_used {
+                security.ignored.push(name.clone());
+            } else if !SETTINGS
+                .iter()
+                .chain(&tls::SETTINGS)
+                .any(|known| known == name)
+            {
+                return Err(format!(
+                    "{name} is not supported; the property names are those of Kafka's Java client"
+                ));
+            }
+        }
+        if protocol.uses_tls() {
+            security.tls = Some(Connector::load(properties, "")?);
+        }
+        if protocol.uses_sasl() {
+            let (mechanism, jaas) = get("sasl.mechanism")
+                .zip(get("sasl.jaas.config"))
+                .ok_or("SASL needs sasl.mechanism and sasl.jaas.config")?;
+            security.login = Some(
+                Login::from_jaas(mechanism, jaas)
+                    .map_err(|error| format!("sasl.mechanism or sasl.jaas.config: {error}"))?,
+            );
+        }
+        Ok(security)
+    }
+}

@@ -1,0 +1,113 @@
+//! Loads a node's security settings, so that a bad one stops the start before any socket is bound.
+
+use std::fmt;
+
+use seedlog_core::{
+    broker::{BrokerConfig, Listener},
+    config::redacted,
+    protocol,
+    security::{
+        SecurityProtocol, UNAUTHENTICATED_FRAME_BYTES_MAX, check_settings, inter_broker_login,
+    },
+};
+
+use super::{NodeConfig, Problems, SettingsError};
+use crate::{client::ClientSecurity, tls::NodeSecurity};
+
+impl NodeConfig {
+    pub(super) fn with_security(mut self) -> Result<Self, SettingsError> {
+        let config = self.unbound_broker_config();
+        let loaded = check_settings(&config).and_then(|()| NodeSecurity::load(&config));
+        self.security =
+            loaded.map_err(|problem| SettingsError::Refused(Problems(vec![problem])))?;
+        let configured = self
+            .properties
+            .get("sasl.server.max.receive.size")
+            .and_then(|bytes| bytes.trim().parse().ok());
+        self.limits.frames.unauthenticated_max = configured
+            .unwrap_or(usize::MAX)
+            .min(UNAUTHENTICATED_FRAME_BYTES_MAX);
+        self.notes.extend(notes(&config));
+        Ok(self)
+    }
+
+    /// Returns the TLS settings and the login with which this node connects to other brokers.
+    #[must_use]
+    pub fn inter_broker_security(&self) -> ClientSecurity {
+        ClientSecurity::new(
+            self.security.connector(protocol::Listener::Broker),
+            inter_broker_login(&self.unbound_broker_config()),
+        )
+    }
+
+    fn unbound_broker_config(&self) -> BrokerConfig {
+        let listeners = self.listeners.iter().map(|listener| Listener {
+            name: listener.name.clone(),
+            advertised_host: listener.advertised_host.clone(),
+            advertised_port: listener.advertised_port,
+            kind: listener.kind,
+        });
+        BrokerConfig {
+            listeners: listeners.collect(),
+            ..self.broker_config(&[])
+        }
+    }
+}
+
+/// Names the settings that do less than they suggest.
+fn notes(config: &BrokerConfig) -> Vec<String> {
+    let properties = &config.properties;
+    let protocol = |listener: &str| SecurityProtocol::of_listener(properties, listener);
+    let own = config
+        .listeners
+        .iter()
+        .map(|listener| listener.name.as_str());
+    let used = own.clone().chain([config.dialled_controller_listener()]);
+    let mut notes = Vec::new();
+    for name in properties.keys() {
+        let prefixed = name
+            .strip_prefix("listener.name.")
+            .and_then(|rest| rest.split_once('.'));
+        let base = prefixed.map_or(name.as_str(), |(_, base)| base);
+        let mut affected = used
+            .clone()
+            .filter(|it| prefixed.is_none_or(|(listener, _)| it.eq_ignore_ascii_case(listener)))
+            .map(protocol);
+        if base.starts_with("ssl.") && !affected.any(SecurityProtocol::uses_tls) {
+            notes.push(format!(
+                "{name} has no effect: it applies to no TLS listener"
+            ));
+        } else if base.contains("sasl.") && !affected.any(SecurityProtocol::uses_sasl) {
+            notes.push(format!(
+                "{name} has no effect: it applies to no SASL listener"
+            ));
+        }
+    }
+    for listener in own.filter(|listener| protocol(listener) == SecurityProtocol::SaslSsl) {
+        let prefixed = format!(
+            "listener.name.{}.ssl.client.auth",
+            listener.to_ascii_lowercase()
+        );
+        if properties
+            .get("ssl.client.auth")
+            .is_some_and(|mode| mode != "none")
+            && !properties.contains_key(&prefixed)
+        {
+            notes.push(format!("ssl.client.auth does not apply to SASL_SSL listener {listener}; set {prefixed} for it"));
+        }
+    }
+    notes
+}
+
+impl fmt::Debug for NodeConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeConfig")
+            .field("node_id", &self.node_id)
+            .field("listeners", &self.listeners)
+            .field("voters", &self.voters)
+            .field("log_dirs", &self.log_dirs)
+            .field("limits", &self.limits)
+            .field("properties", &redacted(&self.properties))
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,137 @@
+//! Builds rustls configurations. Sessions are not resumed, so every connection is verified against the current trust store.
+
+use std::sync::Arc;
+
+use rustls::{
+    ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
+    client::Resumption,
+    crypto::{CryptoProvider, ring},
+    server::{NoServerSessionStorage, WebPkiClientVerifier},
+    version::{TLS12, TLS13},
+};
+
+use super::{stores::Sources, stream::explain, verifier::BrokerVerifier};
+
+pub(super) fn server(sources: &Sources) -> Result<ServerConfig, String> {
+    let provider = provider(sources)?;
+    let verifier = match sources.get("ssl.client.auth") {
+        None | Some("none") => WebPkiClientVerifier::no_client_auth(),
+        Some(mode) => {
+            // The system's roots would admit any holder of a public certificate.
+            let roots = sources.roots()?.ok_or(
+                "ssl.client.auth needs ssl.truststore.location or ssl.truststore.certificates",
+            )?;
+            let builder =
+                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+            let builder = if mode == "requested" {
+                builder.allow_unauthenticated()
+            } else {
+                builder
+            };
+            builder.build().map_err(|error| error.to_string())?
+        }
+    };
+    let (chain, key) = sources.identity()?.ok_or(
+        "TLS needs ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
+    )?;
+    let mut config = ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions(sources)?)
+        .map_err(|_| NO_COMBINATION)?
+        .with_client_cert_verifier(verifier)
+        .with_single_cert(chain, key)
+        .map_err(unusable_key_store)?;
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(config)
+}
+
+pub(super) fn client(sources: &Sources) -> Result<ClientConfig, String> {
+    let provider = provider(sources)?;
+    let checks_host = match sources
+        .settings
+        .get("ssl.endpoint.identification.algorithm")
+        .map(String::as_str)
+    {
+        Some("") => false,
+        Some(other) if !other.eq_ignore_ascii_case("https") => {
+            return Err("ssl.endpoint.identification.algorithm must be https, or empty to skip hostname verification".to_owned());
+        }
+        _ => true,
+    };
+    let verifier = BrokerVerifier {
+        roots: sources.roots()?.unwrap_or_else(system_roots),
+        algorithms: provider.signature_verification_algorithms,
+        checks_host,
+    };
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_protocol_versions(&versions(sources)?)
+        .map_err(|_| NO_COMBINATION)?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match sources.identity()? {
+        Some((chain, key)) => builder
+            .with_client_auth_cert(chain, key)
+            .map_err(unusable_key_store)?,
+        None => builder.with_no_client_auth(),
+    };
+    config.resumption = Resumption::disabled();
+    Ok(config)
+}
+
+const NO_COMBINATION: &str =
+    "no suite in ssl.cipher.suites fits a version in ssl.enabled.protocols";
+
+fn unusable_key_store(error: rustls::Error) -> String {
+    format!("the key store is unusable: {}", explain(&error))
+}
+
+fn system_roots() -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    roots
+}
+
+fn lists(list: &str, name: &str) -> bool {
+    list.split(',').any(|item| item.trim() == name)
+}
+
+/// Listed suites that rustls lacks are left out, which only narrows the choice.
+fn provider(sources: &Sources) -> Result<Arc<CryptoProvider>, String> {
+    #[expect(
+        deprecated,
+        reason = "ring lacks post-quantum key exchange, but is the lighter provider to build"
+    )]
+    let mut provider = ring::default_provider();
+    if let Some(list) = sources.get("ssl.cipher.suites") {
+        let name =
+            |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
+        let supported: Vec<String> = provider.cipher_suites.iter().map(name).collect();
+        provider
+            .cipher_suites
+            .retain(|suite| lists(list, &name(suite)));
+        if provider.cipher_suites.is_empty() {
+            return Err(format!(
+                "ssl.cipher.suites lists none of {}",
+                supported.join(", ")
+            ));
+        }
+    }
+    Ok(Arc::new(provider))
+}
+
+fn versions(sources: &Sources) -> Result<Vec<&'static SupportedProtocolVersion>, &'static str> {
+    let default = match sources.get("ssl.protocol") {
+        None | Some("TLS" | "TLSv1.3") => "TLSv1.2,TLSv1.3",
+        Some("TLSv1.2") => "TLSv1.2",
+        Some(_) => return Err("ssl.protocol must be TLSv1.3, TLSv1.2 or TLS"),
+    };
+    let list = sources.get("ssl.enabled.protocols").unwrap_or(default);
+    let all = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)].into_iter();
+    let versions: Vec<_> = all
+        .filter_map(|(name, version)| lists(list, name).then_some(version))
+        .collect();
+    if versions.is_empty() {
+        return Err("ssl.enabled.protocols must include TLSv1.2 or TLSv1.3");
+    }
+    Ok(versions)
+}

@@ -1,0 +1,237 @@
+//! The TLS configurations in force, and their reload. A reload affects new connections only.
+
+use std::{
+    fmt, io,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use rustls::{
+    ClientConfig, ClientConnection, ServerConfig, ServerConnection, pki_types::ServerName,
+};
+use seedlog_core::{
+    broker::BrokerConfig,
+    config::OverrideMap,
+    protocol::Listener,
+    security::{SecurityProtocol, listener_setting},
+};
+use tokio::{net::TcpStream, sync::Semaphore};
+
+use super::{Tls, configs, principal::MappingRules, rejection, stores::Sources};
+
+/// Per listener, so that a storm of clients delays no handshake between nodes.
+const HANDSHAKE_THREADS: usize = 2;
+
+/// A configuration that follows its files.
+struct Reloading<T> {
+    listener: String,
+    properties: OverrideMap,
+    build: fn(&Sources) -> Result<T, String>,
+    current: Mutex<Arc<T>>,
+    /// The input of the last attempt, so that a failure is logged once.
+    attempted: Mutex<Result<Sources, String>>,
+}
+
+impl<T> fmt::Debug for Reloading<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reloading")
+            .field("listener", &self.listener)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<T> Reloading<T> {
+    fn load(
+        properties: OverrideMap,
+        listener: &str,
+        build: fn(&Sources) -> Result<T, String>,
+    ) -> Result<Self, String> {
+        let sources = Sources::read(|name| listener_setting(&properties, listener, name))?;
+        Ok(Self {
+            listener: listener.to_owned(),
+            properties,
+            build,
+            current: Mutex::new(Arc::new(build(&sources)?)),
+            attempted: Mutex::new(Ok(sources)),
+        })
+    }
+
+    fn current(&self) -> Arc<T> {
+        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn reload(&self, dynamic: &OverrideMap, side: &str) {
+        let listener = self.listener.as_str();
+        let sources = Sources::read(|name| {
+            [dynamic, &self.properties]
+                .into_iter()
+                .find_map(|layer| listener_setting(layer, listener, name))
+        });
+        let mut attempted = self
+            .attempted
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if *attempted == sources {
+            return;
+        }
+        match sources.as_ref().map_err(String::clone).and_then(self.build) {
+            Ok(config) => {
+                *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+                tracing::info!(listener, side, "reloaded TLS certificates");
+            }
+            Err(error) => tracing::error!(
+                listener,
+                side,
+                error,
+                "cannot reload TLS certificates; keeping the previous ones"
+            ),
+        }
+        *attempted = sources;
+    }
+}
+
+/// The server side of one listener.
+#[derive(Debug)]
+pub(crate) struct Acceptor {
+    config: Reloading<ServerConfig>,
+    rules: MappingRules,
+    threads: Semaphore,
+}
+
+impl Acceptor {
+    fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+        let rules = listener_setting(properties, listener, "ssl.principal.mapping.rules")
+            .unwrap_or("DEFAULT");
+        let mut rules = MappingRules::parse(rules)
+            .map_err(|error| format!("ssl.principal.mapping.rules: {error}"))?;
+        let mut properties = properties.clone();
+        if SecurityProtocol::of_listener(&properties, listener).uses_sasl() {
+            // As in Kafka, only the listener's own setting makes SASL clients present a certificate, and it names no principal.
+            properties.remove("ssl.client.auth");
+            rules = MappingRules::parse("DEFAULT")?;
+        }
+        Ok(Self {
+            config: Reloading::load(properties, listener, configs::server)?,
+            rules,
+            threads: Semaphore::new(HANDSHAKE_THREADS),
+        })
+    }
+
+    pub(crate) fn listener(&self) -> &str {
+        &self.config.listener
+    }
+
+    /// Runs the handshake; also returns the name of the peer's principal.
+    pub(crate) async fn accept(&self, socket: &TcpStream) -> io::Result<(Box<Tls>, String)> {
+        // A silent peer gets no TLS state.
+        socket.readable().await?;
+        let session = ServerConnection::new(self.config.current()).map_err(io::Error::other)?;
+        let tls = Tls::handshake(session.into(), socket, Some(&self.threads)).await?;
+        let name = match tls.peer_certificate() {
+            Some(certificate) => self.rules.principal(certificate).map_err(rejection)?,
+            None => "ANONYMOUS".to_owned(),
+        };
+        Ok((tls, name))
+    }
+}
+
+/// The client side of TLS.
+#[derive(Clone, Debug)]
+pub(crate) struct Connector(Arc<Reloading<ClientConfig>>);
+
+impl Connector {
+    /// `listener` selects prefixed settings; a client has none.
+    pub(crate) fn load(properties: &OverrideMap, listener: &str) -> Result<Self, String> {
+        Reloading::load(properties.clone(), listener, configs::client)
+            .map(Arc::new)
+            .map(Self)
+    }
+
+    pub(crate) async fn connect(&self, socket: &TcpStream, host: &str) -> io::Result<Box<Tls>> {
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| rejection(format!("{host} is not a valid TLS server name")))?;
+        let session = ClientConnection::new(self.0.current(), name).map_err(io::Error::other)?;
+        Tls::handshake(session.into(), socket, None).await
+    }
+}
+
+/// The security of a node's sockets. The default is plaintext.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeSecurity {
+    listeners: Vec<(SecurityProtocol, Option<Arc<Acceptor>>)>,
+    to_brokers: Option<Connector>,
+    to_controllers: Option<Connector>,
+}
+
+impl NodeSecurity {
+    pub(crate) fn load(config: &BrokerConfig) -> Result<Self, String> {
+        fn for_tls<T>(
+            config: &BrokerConfig,
+            name: &str,
+            load: fn(&OverrideMap, &str) -> Result<T, String>,
+        ) -> Result<Option<T>, String> {
+            let uses_tls = SecurityProtocol::of_listener(&config.properties, name).uses_tls();
+            uses_tls
+                .then(|| {
+                    load(&config.properties, name)
+                        .map_err(|error| format!("listener {name}: {error}"))
+                })
+                .transpose()
+        }
+        let mut security = Self::default();
+        for listener in &config.listeners {
+            let acceptor = for_tls(config, &listener.name, Acceptor::load)?.map(Arc::new);
+            security.listeners.push((
+                SecurityProtocol::of_listener(&config.properties, &listener.name),
+                acceptor,
+            ));
+        }
+        if config.is_broker() {
+            security.to_brokers = for_tls(config, config.inter_broker_listener(), Connector::load)?;
+        }
+        security.to_controllers = for_tls(
+            config,
+            config.dialled_controller_listener(),
+            Connector::load,
+        )?;
+        Ok(security)
+    }
+
+    pub(crate) fn acceptor(&self, listener: u16) -> Option<Arc<Acceptor>> {
+        self.listeners.get(usize::from(listener))?.1.clone()
+    }
+
+    pub(crate) fn uses_sasl(&self, listener: u16) -> bool {
+        self.listeners
+            .get(usize::from(listener))
+            .is_some_and(|(protocol, _)| protocol.uses_sasl())
+    }
+
+    pub(crate) fn connector(&self, kind: Listener) -> Option<Connector> {
+        match kind {
+            Listener::Broker => self.to_brokers.clone(),
+            Listener::Controller => self.to_controllers.clone(),
+        }
+    }
+
+    pub(crate) fn uses_tls(&self) -> bool {
+        self.to_controllers.is_some()
+            || self
+                .listeners
+                .iter()
+                .any(|(protocol, _)| protocol.uses_tls())
+    }
+
+    /// Reads all stores again, and rebuilds the configurations whose sources changed. Blocks.
+    pub(crate) fn reload(&self, dynamic: &OverrideMap) {
+        for acceptor in self
+            .listeners
+            .iter()
+            .filter_map(|(_, acceptor)| acceptor.as_ref())
+        {
+            acceptor.config.reload(dynamic, "server");
+        }
+        for connector in self.to_brokers.iter().chain(&self.to_controllers) {
+            connector.0.reload(dynamic, "client");
+        }
+    }
+}

@@ -1,0 +1,14 @@
+//! TLS with rustls, configured by Kafka's `ssl.*` properties.
+
+mod configs;
+mod contexts;
+mod principal;
+mod stores;
+mod stream;
+mod verifier;
+
+pub(crate) use self::{
+    contexts::{Acceptor, Connector, NodeSecurity},
+    stores::SETTINGS,
+    stream::{RECORDS_BYTES_MAX, Tls, is_rejection, rejection},
+};
