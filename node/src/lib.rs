@@ -7,6 +7,7 @@ pub mod cli;
 pub mod client;
 mod clock;
 pub mod config;
+pub mod embedded;
 pub mod files;
 pub mod logging;
 mod machine;

@@ -66,6 +66,7 @@ pub fn run<M: Machine + 'static>(
         config,
         sockets,
         nodes_in_process: 1,
+        kill: None,
     };
     run_bound(bound, make, move || print(&line), stop)
 }
@@ -77,6 +78,8 @@ pub(crate) struct Bound<'a> {
     pub(crate) sockets: Vec<TcpListener>,
     /// How many nodes share what the system lets one process have.
     pub(crate) nodes_in_process: usize,
+    /// Ends the node at once when its sender is dropped.
+    pub(crate) kill: Option<tokio::sync::oneshot::Receiver<()>>,
 }
 
 /// Runs a node on its sockets until it ends; `ready` is called once, when it serves.
@@ -91,10 +94,12 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         config,
         sockets,
         nodes_in_process,
+        kill,
     } = bound;
     let broker_config = config.broker_config(&sockets);
     let mut ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
     ground.security = config.security.clone();
+    ground.kill = kill;
     let identity = draw_identity().map_err(StartError::Random)?;
     tracing::info!(
         node = broker_config.node_id.0,

@@ -1,4 +1,4 @@
-//! Scenarios as async code on virtual time, for those who test their own applications against a faulty cluster.
+//! Drives a bare [`Cluster`] from async code, in steps of 1 ms. To test an application, use the module `kit` instead.
 //!
 //! The engine runs the cluster on one event queue and needs no runtime. Async code needs one whose clock is virtual and whose
 //! scheduling is seeded: that is [`Madsim`], behind the small trait [`Driver`], so that it can be replaced.
@@ -7,10 +7,15 @@ use std::{cell::RefCell, future::Future, time::Duration};
 
 use crate::{cluster::Cluster, time::SimTime};
 
-#[cfg(all(feature = "madsim", not(madsim)))]
+#[cfg(all(feature = "madsim", not(madsim), not(doc)))]
 compile_error!(
-    "the madsim driver needs `--cfg madsim`. The workspace's .cargo/config.toml sets it; an exported RUSTFLAGS replaces \
-     that: unset RUSTFLAGS, or add `--cfg madsim` to it. Without async scenarios, build with `--no-default-features`."
+    r#"seedlog-sim needs `--cfg madsim`. Add these lines to .cargo/config.toml in the root of your workspace:
+
+[target.'cfg(all())']
+rustflags = ["--cfg", "madsim"]
+
+An exported RUSTFLAGS overrides that file: unset it, or add `--cfg madsim` to it.
+To use the simulator without the test kit, set `default-features = false`."#
 );
 
 /// A runtime with a virtual clock.

@@ -3,6 +3,8 @@
 //! One event queue in virtual time drives brokers, clients and faults. A run is a pure function of a scenario and a seed; its
 //! [`report`] ends with the line that replays it, and its digest says whether two runs were the same.
 //!
+//! To test an application of your own, start at the module `kit`.
+//!
 //! **What it is not.** It does not mock the broker: the machines are those that the node runs, behind the trait [`node::Node`], of
 //! which several releases can take part in one run. It knows nothing that a broker believes about itself but its versioned probe:
 //! checkers rest on what clients were told and on what the model disks hold. It is no part of any release; the package `seedlog`
@@ -24,6 +26,11 @@
 //!     .assert_ok();
 //! ```
 
+#![cfg_attr(
+    not(all(feature = "madsim", madsim)),
+    allow(dead_code, reason = "the hooks of the kit")
+)]
+
 mod aim;
 mod application;
 mod audit;
@@ -44,6 +51,8 @@ pub mod group;
 mod guard;
 pub mod history;
 mod kind;
+#[cfg(all(feature = "madsim", madsim))]
+pub mod kit;
 pub mod marks;
 pub mod nemesis;
 pub mod network;

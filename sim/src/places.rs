@@ -18,6 +18,8 @@ pub struct Places {
     partitions: Vec<Entry>,
     /// Places of topics that somebody has asked to delete.
     gone: BTreeSet<usize>,
+    /// Topics whose records the simulator's own clients neither write nor read.
+    pub(crate) foreign: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -39,6 +41,7 @@ impl Places {
         Self {
             partitions: partitions.into_iter().map(entry).collect(),
             gone: BTreeSet::new(),
+            foreign: BTreeSet::new(),
         }
     }
 
@@ -68,6 +71,7 @@ impl Places {
     pub(crate) fn of_clients(&self) -> impl Iterator<Item = Place> {
         self.all()
             .filter(|place| self.partition(*place).topic.as_str() != OFFSETS_TOPIC)
+            .filter(|place| !self.foreign.contains(self.partition(*place).topic.as_str()))
             .filter(|place| {
                 !transaction::TOPICS
                     .iter()

@@ -68,6 +68,17 @@ impl Watch {
 
 /// Runs a scenario.
 pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Report {
+    run_around(scenario, seed, release, watch, |cluster, _| cluster)
+}
+
+/// Runs a scenario whose fault phase ends with `extension`, which is also told whether the set-up succeeded.
+pub(crate) fn run_around(
+    scenario: &Scenario,
+    seed: u64,
+    release: &Release,
+    watch: &Watch,
+    extension: impl FnOnce(Cluster, bool) -> Cluster,
+) -> Report {
     let (plan, scenario) = (scenario.plan.clone(), &scenario.limited());
     let streams = Scenario::streams(seed);
     let mut cluster = build(scenario, streams, release, watch);
@@ -79,6 +90,9 @@ pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Wat
     });
     if ready {
         work(&mut cluster, scenario, streams, &targets);
+    }
+    let mut cluster = extension(cluster, ready);
+    if ready {
         unfinished = settle(&mut cluster, scenario);
         if !failed(&cluster) {
             let undrained = drain(&mut cluster, scenario, streams, &targets);

@@ -37,6 +37,22 @@ pub(crate) enum Item {
     What(What),
     Observation(usize, Observation),
     Fault(Injected),
+    Step(Step),
+}
+
+/// A line that the test kit has worded.
+#[derive(Debug)]
+pub(crate) struct Step {
+    pub(crate) kind: StepKind,
+    pub(crate) actor: String,
+    pub(crate) text: String,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum StepKind {
+    Fault,
+    Application,
+    Detail,
 }
 
 #[derive(Debug)]
@@ -124,7 +140,7 @@ impl Trace {
         }
     }
 
-    fn push_entry(&mut self, at: SimTime, step: u64, item: impl FnOnce() -> Item) {
+    pub(crate) fn push_entry(&mut self, at: SimTime, step: u64, item: impl FnOnce() -> Item) {
         if self.capacity == 0 {
             return;
         }

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|memory|groups|compaction|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|embedded|memory|groups|compaction|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -25,6 +25,7 @@ mod client;
 mod cluster;
 mod compaction;
 mod driver;
+mod embedded;
 mod failover;
 mod floor;
 mod groups;
@@ -55,6 +56,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("start") {
         passed &= start::run(&plan, &scratch());
+    }
+    if plan.asks_for("embedded") {
+        embedded::run(&plan);
     }
     if plan.asks_for("memory") {
         passed &= memory::run(&plan, &scratch());

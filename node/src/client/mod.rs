@@ -1,6 +1,7 @@
-//! Drives a client machine with real sockets: the command line's way to a broker.
+//! Kafka clients on tokio. Applications start at [`connect`]; [`Driver`] runs one of the core's client machines on real sockets.
 
 mod connection;
+mod runtime;
 mod security;
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,10 @@ mod unsent;
 
 use std::{collections::BTreeMap, io, time::Duration};
 
+pub use seedlog_client::{
+    Admin, Client, Consumer, Delivery, Error, ErrorCode, Message, Producer, Record, Result, Topic,
+    Transaction, TransactionalProducer,
+};
 use seedlog_core::{
     client::{Address, ClientInput, ClientMachine, ClientOutput},
     ids::ConnectionId,
@@ -18,6 +23,7 @@ use seedlog_core::{
 use tokio::{sync::mpsc, time};
 
 use self::connection::{Connection, News};
+pub use self::runtime::{connect, connect_with};
 pub use self::security::{ClientSecurity, SecurityError};
 pub use self::unsent::Unsent;
 use crate::{

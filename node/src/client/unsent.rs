@@ -70,6 +70,10 @@ impl Unsent {
         }
     }
 
+    pub(super) fn waiting(&self) -> usize {
+        self.0.borrow().waiting
+    }
+
     /// Returns how many bytes never left.
     pub(super) fn bytes(&self) -> usize {
         let count = *self.0.borrow();

@@ -92,6 +92,7 @@ pub struct Ground {
     listeners: Vec<TcpListener>,
     /// How many connections there are descriptors for.
     connections_room: usize,
+    pub(crate) kill: Option<tokio::sync::oneshot::Receiver<()>>,
 }
 
 impl Ground {
@@ -120,6 +121,7 @@ impl Ground {
             done,
             listeners,
             connections_room: share,
+            kill: None,
         })
     }
 }
@@ -151,6 +153,7 @@ pub fn serve<M: Machine + 'static>(
         done,
         listeners,
         connections_room,
+        kill,
     } = ground;
     let connections_max = limits.connections_max.min(connections_room);
     let shard = Shard {
@@ -192,7 +195,8 @@ pub fn serve<M: Machine + 'static>(
     };
     let shard = Rc::new(RefCell::new(shard));
     let tasks = tokio::task::LocalSet::new();
-    let exit = tasks.block_on(&runtime, tasks::run(shard, listeners, done, stop));
+    let run = tasks::run(shard, listeners, done, stop);
+    let exit = tasks.block_on(&runtime, tasks::unless_killed(kill, run));
     drop(tasks);
     // Looking up the name of a host may take as long as it likes; nobody waits for it any more.
     runtime.shutdown_background();

@@ -100,6 +100,21 @@ pub(super) async fn run<M: Machine + 'static>(
     })
 }
 
+/// Abandons `run` as soon as `kill` completes, so that the machine gets no chance to shut down.
+pub(super) async fn unless_killed(
+    kill: Option<tokio::sync::oneshot::Receiver<()>>,
+    run: impl Future<Output = io::Result<Exit>>,
+) -> io::Result<Exit> {
+    let Some(kill) = kill else {
+        return run.await;
+    };
+    tokio::select! {
+        biased;
+        _ = kill => Ok(Exit::Forced),
+        exit = run => exit,
+    }
+}
+
 enum End {
     Stopped,
     Wish,

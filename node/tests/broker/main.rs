@@ -7,6 +7,7 @@
 
 mod compaction;
 mod driver;
+mod embedded;
 mod formats;
 mod kills;
 mod memory;

@@ -124,6 +124,10 @@ impl Jury {
         &self.findings
     }
 
+    pub(crate) const fn verdict(&mut self, name: &'static str, moment: Moment) -> Verdict<'_> {
+        Verdict::new(name, moment, &mut self.findings)
+    }
+
     pub(crate) const fn ghost_mut(&mut self) -> &mut Ghost {
         &mut self.ghost
     }

@@ -32,7 +32,7 @@ impl Cluster {
         }
     }
 
-    fn leader(&self, partition: &TopicPartition) -> Option<usize> {
+    pub(crate) fn leader(&self, partition: &TopicPartition) -> Option<usize> {
         self.newest(|_, probe| {
             let mut partitions = probe.partitions.iter();
             let led = partitions.find(|known| known.leads && known.partition == *partition);
@@ -54,7 +54,7 @@ impl Cluster {
         found.map(|(_, node)| node)
     }
 
-    fn probe_of(&self, node: usize) -> Option<Probe> {
+    pub(super) fn probe_of(&self, node: usize) -> Option<Probe> {
         let mut probe = Probe::default();
         self.hosts[node].machine.as_ref()?.probe(&mut probe);
         Some(probe)

@@ -24,6 +24,7 @@ mod aiming;
 mod applications;
 mod catching_up;
 mod client_side;
+mod control;
 mod devices;
 mod host;
 mod inject;

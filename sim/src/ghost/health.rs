@@ -222,6 +222,16 @@ impl Health {
         }
     }
 
+    /// Ends open-ended faults, so that the progress bounds apply again.
+    pub(crate) fn end_faults(&mut self, at: SimTime) {
+        for health in &mut self.nodes {
+            health.slowed_until = health.slowed_until.min(at);
+            let planned = std::mem::take(&mut health.cut_until);
+            health.cut(at);
+            health.cut_until = health.cut_until.min(planned);
+        }
+    }
+
     fn cut_all(&mut self, until: SimTime) {
         for health in &mut self.nodes {
             health.cut(until);

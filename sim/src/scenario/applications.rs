@@ -8,7 +8,7 @@ use super::{CLIENT_PORT, Producers, Rule, Scenario, host_name};
 use crate::{
     checker::ApplicationCheckers,
     group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_RETENTION, OFFSETS_TOPIC},
-    history::{Acks, Place},
+    history::{Acks, Place, Places},
     plan::Aim,
     transaction::Processor,
     workload::TopicPlan,
@@ -21,6 +21,8 @@ pub(crate) struct Applications {
     pub(crate) groups: Vec<Group>,
     /// Read-process-write loops, each with its number of instances.
     pub(crate) loops: Vec<(usize, Processor)>,
+    /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
+    pub(crate) foreign_topics: Vec<(TopicPlan, Rule)>,
     offsets_rule: Option<Rule>,
 }
 
@@ -35,6 +37,15 @@ impl Applications {
 
     pub(crate) const fn is_empty(&self) -> bool {
         !self.has_producers() && self.groups.is_empty()
+    }
+
+    pub(super) fn mark_foreign(&self, mut places: Places) -> Places {
+        places.foreign = self
+            .foreign_topics
+            .iter()
+            .map(|(topic, _)| topic.name.clone())
+            .collect();
+        places
     }
 
     /// Returns the broker properties that apply unless the scenario sets them.
@@ -124,6 +135,16 @@ impl Scenario {
 
     /// Returns the topics to create. The offsets topic and those of transactions are last; the reference model tracks them like any other.
     pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, Rule)> {
+        let mut topics = self.workload_topics();
+        for foreign in &self.applications.foreign_topics {
+            if topics.iter().all(|(topic, _)| topic.name != foreign.0.name) {
+                topics.push(foreign.clone());
+            }
+        }
+        topics
+    }
+
+    fn workload_topics(&self) -> Vec<(TopicPlan, Rule)> {
         if !self.applications.commits_offsets() {
             return self.topics.clone();
         }

@@ -382,7 +382,8 @@ impl Scenario {
                 partition,
             })
         });
-        Places::new(partitions.collect())
+        self.applications
+            .mark_foreign(Places::new(partitions.collect()))
     }
 
     pub(crate) fn promises(&self) -> Vec<Promise> {

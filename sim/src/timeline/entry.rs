@@ -17,7 +17,7 @@ use crate::{
     checker::Phase,
     history::{Note, Outcome},
     time::SimTime,
-    trace::{Item, Line, What},
+    trace::{Item, Line, StepKind, What},
     transaction::TransactionObservation,
 };
 
@@ -67,6 +67,17 @@ impl Entry {
     pub(crate) fn of(line: &Line, names: &Names) -> Self {
         let entry = match &line.item {
             Item::Fault(injected) => faults::entry(injected, line.at, names),
+            Item::Step(step) => {
+                let kind = match step.kind {
+                    StepKind::Fault => Kind::Fault,
+                    StepKind::Application => Kind::Process,
+                    StepKind::Detail => Kind::Detail,
+                };
+                Self {
+                    actor: step.actor.clone(),
+                    ..Self::new(kind, &step.text)
+                }
+            }
             Item::Observation(client, seen) => observation(seen, names).by_client(*client),
             Item::What(What::Phase(phase)) => Self::new(
                 Kind::Phase,

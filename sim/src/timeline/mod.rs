@@ -7,6 +7,7 @@ mod names;
 mod page;
 mod record;
 mod replicas;
+mod steps;
 
 use std::{collections::BTreeSet, fmt};
 

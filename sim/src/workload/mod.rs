@@ -30,5 +30,7 @@ pub use producer::{Producer, ProducerProfile};
 pub use reader::{Reader, ReaderProfile};
 pub use recreation::Recreation;
 pub use setup::{SetUp, TopicPlan};
+#[cfg(all(feature = "madsim", madsim))]
+pub(crate) use shipped::bridge::{Bridge, Condition};
 pub(crate) use shipped::{ShippedConsumer, ShippedProcessor, ShippedProducer};
 pub use wire::Target;

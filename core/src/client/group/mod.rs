@@ -5,6 +5,8 @@ mod assignor;
 mod member;
 mod responses;
 
+use std::collections::BTreeMap;
+
 pub use self::api::{GroupConfig, GroupEvent};
 use self::member::Member;
 use super::{
@@ -71,6 +73,31 @@ impl GroupConsumer {
     pub const fn commit(&mut self) {
         self.member.commit_at = Instant::ORIGIN;
         self.kicked = true;
+    }
+
+    /// Stores offsets and commits them, even those that equal the last ones stored.
+    pub fn commit_offsets(&mut self, offsets: &BTreeMap<TopicPartition, Offset>) {
+        for (partition, next) in offsets {
+            if let Some(stored) = self.member.owned.get_mut(partition) {
+                *stored = None;
+            }
+            self.store_offset(partition, *next);
+        }
+        self.commit();
+    }
+
+    /// Gives up the partitions and rejoins, to resume at the committed offsets. [`GroupEvent::Revoked`] follows if it owns any.
+    pub fn rejoin(&mut self) {
+        if matches!(self.member.phase, member::Phase::Stable) {
+            self.member.rejoin();
+            self.kicked = true;
+        }
+    }
+
+    /// Returns whether the coordinator has fenced the member, which can then commit nothing until it has rejoined.
+    #[must_use]
+    pub const fn is_fenced(&self) -> bool {
+        self.member.fenced_by.is_some()
     }
 
     /// Completes a [`GroupEvent::Revoked`]: commits the stored offsets and rejoins. The group's rebalance waits for this call.

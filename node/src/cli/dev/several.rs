@@ -198,6 +198,7 @@ fn run_nodes(nodes: Vec<Ready>) -> ExitCode {
                 config: &config,
                 sockets,
                 nodes_in_process: count,
+                kill: None,
             };
             let ended = node::run_bound(bound, Broker::new, ready, Stop::Channel(wishes));
             // Whoever waits for it may be gone already, after a second signal.

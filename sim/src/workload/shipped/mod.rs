@@ -1,5 +1,7 @@
 //! The client machines that Seedlog ships, driven as applications so that the checkers judge them too.
 
+#[cfg(all(feature = "madsim", madsim))]
+pub(super) mod bridge;
 mod consumer;
 mod processor;
 mod producer;

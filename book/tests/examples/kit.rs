@@ -1,0 +1,221 @@
+//! What the book says about the kit's faults and failure reports.
+
+use std::{
+    cell::Cell,
+    collections::HashSet,
+    future::{pending, poll_fn},
+    rc::Rc,
+    sync::atomic::{AtomicU64, Ordering},
+    task::Poll,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use seedlog_sim::{
+    kit::{Client, Error, Record, Sim, Simulation, TestResult, Topic},
+    transaction::Processor,
+};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn small() -> Simulation {
+    Simulation::new().brokers(1).topic("orders", 2).seeds(1)
+}
+
+#[track_caller]
+fn assert_fails(
+    simulation: Simulation,
+    expected: &[&str],
+    body: impl AsyncFn(Sim) -> TestResult + Send + Sync + 'static,
+) {
+    let report = simulation.run(body).map(drop).unwrap_err().to_string();
+    println!("{report}\n");
+    for text in expected {
+        assert!(report.contains(text), "the report lacks {text:?}");
+    }
+}
+
+#[test]
+fn hang_says_what_each_process_waits_for() {
+    let expected = [
+        "did not end within 10s",
+        "the test waits for \"idle\" to finish",
+        "idle waits for Consumer::recv (group \"g\", topics [\"orders\"], at [orders-0@0, orders-1@0])",
+        "deadlocked waits outside the client",
+        "the last: no database",
+        "replay: SEEDLOG_SEED=",
+    ];
+    assert_fails(small().time_limit(10 * SECOND), &expected, async |sim| {
+        sim.spawn("idle", async |client: Client| {
+            client.consumer("g", &["orders"])?.recv().await.map(drop)
+        });
+        sim.spawn("deadlocked", |_| pending::<Result<(), Error>>());
+        sim.spawn("failing", async |_| Err("no database"));
+        sim.join("idle").await;
+        Ok(())
+    });
+    let expected = [
+        "Producer::send (1 unacknowledged, the oldest for topic \"orders\")",
+        "broker 1 is down",
+    ];
+    assert_fails(small().time_limit(10 * SECOND), &expected, async |sim| {
+        sim.crash(1);
+        sim.client()
+            .producer()?
+            .send(Record::new("orders", "a"))
+            .await?;
+        Ok(())
+    });
+}
+
+#[test]
+fn task_that_spins_or_blocks_is_named() {
+    assert_fails(small(), &["the test is in a busy loop"], async |_| {
+        poll_fn(|context| {
+            context.waker().wake_by_ref();
+            Poll::Pending
+        })
+        .await
+    });
+    assert_fails(
+        small().stall_limit(SECOND),
+        &["blocked has not yielded for 1s"],
+        async |sim| {
+            sim.spawn("blocked", async |_| {
+                std::sync::mpsc::channel::<()>().1.recv()
+            });
+            pending().await
+        },
+    );
+}
+
+#[test]
+fn unknown_targets_are_named_at_the_call() {
+    let fails = |message: &str, fault: fn(&Sim)| {
+        assert_fails(small(), &[message, "examples/kit.rs"], async move |sim| {
+            fault(&sim);
+            Ok(())
+        });
+    };
+    fails("unknown broker 0: the ids are 1 to 1", |sim| sim.crash(0));
+    fails("unknown broker -1", |sim| sim.power_loss(-1));
+    fails("unknown broker 2", |sim| sim.partition(&[2]));
+    fails("a broker on each side", |sim| sim.partition(&[1]));
+    fails("unknown application \"a\\n\"", |sim| sim.restart("a\n"));
+    fails(
+        "unknown topic \"order\": the topics are [\"orders\"]",
+        |sim| drop(sim.kill_leader("order", 0)),
+    );
+    fails("has partitions 0 to 1", |sim| {
+        drop(sim.kill_leader("orders", 2))
+    });
+}
+
+#[test]
+fn invalid_topic_gets_the_brokers_reason() {
+    for (topic, code) in [
+        (Topic::new("t", 0), "INVALID_PARTITIONS"),
+        (Topic::new("t", 1).replicas(2), "INVALID_REPLICATION_FACTOR"),
+    ] {
+        assert_fails(
+            small().topic_with(topic),
+            &["cannot create topic \"t\"", code],
+            async |_| Ok(()),
+        );
+    }
+}
+
+#[test]
+fn panic_of_a_background_task_needs_none_of_the_random_faults() {
+    assert_fails(
+        small(),
+        &[
+            "the test panicked at",
+            "node 0: None",
+            "random faults to 0): none",
+            "SEEDLOG_FAULTS= ",
+        ],
+        async |sim| {
+            sim.random_faults(10 * SECOND);
+            sim.sleep(10 * SECOND).await;
+            sim.client().spawn(async { panic!("node 0: None") });
+            pending().await
+        },
+    );
+}
+
+#[test]
+fn crash_stops_an_application_until_it_is_restarted() {
+    small().check(async |sim| {
+        let ticks = Rc::new(Cell::new(0));
+        let own = Rc::clone(&ticks);
+        sim.spawn("clock", async move |client: Client| -> Result<(), Error> {
+            own.set(0);
+            loop {
+                client.sleep(SECOND).await;
+                own.set(own.get() + 1);
+            }
+        });
+        sim.until("three ticks", || ticks.get() == 3).await;
+        sim.pause("clock");
+        sim.sleep(5 * SECOND).await;
+        sim.crash("clock");
+        sim.sleep(5 * SECOND).await;
+        assert_eq!(ticks.get(), 3);
+        sim.restart("clock");
+        sim.until("a fresh start", || ticks.get() == 1).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn power_loss_everywhere_keeps_acknowledged_records() {
+    let simulation = Simulation::new()
+        .topic_with(Topic::new("state", 1).config("cleanup.policy", "compact"))
+        .seeds(1);
+    simulation
+        .scenario(|scenario| scenario.processors(1, Processor::V2))
+        .check(async |sim| {
+            sim.client()
+                .producer()?
+                .send(Record::new("state", "v").key("k"))
+                .await?;
+            (1..=3).for_each(|broker| sim.power_loss(broker));
+            (1..=3).for_each(|broker| sim.restart(broker));
+            sim.leader("state", 0).await;
+            assert_eq!(crate::client::texts(&sim.client(), "state").await?, ["v"]);
+            Ok(())
+        });
+}
+
+#[test]
+fn hash_order_and_wall_clock_follow_the_seed() {
+    let run = || {
+        small().run(async |sim| {
+            let order = format!("{:?}", HashSet::<u8>::from_iter(0..50));
+            let (producer, now) = (
+                sim.client().producer()?,
+                SystemTime::now().duration_since(UNIX_EPOCH)?,
+            );
+            producer.send(Record::new("orders", order)).await?;
+            assert_eq!(
+                sim.client().read_to_end("orders").await?[0].timestamp,
+                i64::try_from(now.as_millis())?
+            );
+            Ok(())
+        })
+    };
+    assert_eq!(run().unwrap()[0].digest, run().unwrap()[0].digest);
+}
+
+#[test]
+fn state_that_outlives_a_run_gets_a_warning() {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    assert_fails(
+        small(),
+        &[
+            "returned an error: run 0",
+            "a second run of this seed differed",
+        ],
+        async |_| Err(format!("run {}", RUNS.fetch_add(1, Ordering::Relaxed)).into()),
+    );
+}

@@ -1,0 +1,59 @@
+//! The book's example applications and the async client, in the simulator and on real clusters.
+
+#![expect(clippy::unwrap_used, reason = "a helper that fails, fails its test")]
+
+mod billing;
+mod client;
+mod counter;
+mod kit;
+mod real;
+
+use std::{env, process::Command};
+
+/// Runs an ignored test in two new processes: once over its seeds, and once as its replay line says.
+fn assert_found_and_replayed(test: &str, message: &str) {
+    let run = |variables: Vec<(&str, &str)>| {
+        let mut command = Command::new(env::current_exe().unwrap());
+        command
+            .args(["--ignored", "--exact", test])
+            .env_clear()
+            .envs(variables);
+        let output = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        let report = output
+            .lines()
+            .skip_while(|line| !line.starts_with("FAILED"))
+            .take_while(|line| !line.starts_with("note:"));
+        assert!(
+            output.contains(message) && !output.contains("warning"),
+            "{output}"
+        );
+        // Only the search knows how many faults there were before shrinking.
+        report
+            .filter(|line| !line.starts_with("faults"))
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    let found = run(Vec::new());
+    let replay = found.last().unwrap();
+    assert!(
+        replay.starts_with("replay: SEEDLOG_SEED=") && replay.ends_with(test),
+        "{replay}"
+    );
+    assert_eq!(
+        run(replay
+            .split(' ')
+            .filter_map(|word| word.split_once('='))
+            .collect()),
+        found
+    );
+}
+
+#[test]
+fn early_commit_is_found_within_20_seeds_and_replays() {
+    assert_found_and_replayed("billing::buggy_form", "orders without an invoice");
+}
+
+#[test]
+fn double_count_is_found_within_20_seeds_and_replays() {
+    assert_found_and_replayed("counter::buggy_form", "the total is wrong");
+}

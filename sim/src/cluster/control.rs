@@ -1,0 +1,80 @@
+//! What the test kit does to a cluster. Its faults last until it ends them, and it words their trace lines itself.
+
+use std::collections::BTreeSet;
+
+use seedlog_core::ids::TopicPartition;
+
+use super::{ClientId, Cluster, inject::Effect};
+use crate::{
+    client::ClientInput,
+    plan::Fault,
+    time::SimTime,
+    trace::{Item, Step, StepKind},
+};
+
+impl Cluster {
+    pub(crate) fn next_event_at(&self) -> SimTime {
+        self.engine.peek_time().unwrap_or(SimTime::NEVER)
+    }
+
+    /// Takes the outputs and the deadline of a client that changed outside an input.
+    pub(crate) fn poll_client(&mut self, client: ClientId) {
+        self.tell(client.0, ClientInput::Rest(0));
+    }
+
+    pub(crate) fn record_step(&mut self, kind: StepKind, actor: &str, text: String) {
+        self.engine.fold_bytes(text.as_bytes());
+        let actor = actor.to_owned();
+        self.trace.push_entry(self.now(), self.steps(), || {
+            Item::Step(Step { kind, actor, text })
+        });
+    }
+
+    pub(crate) fn fail(&mut self, checker: &'static str, guarantee: &str, observed: String) {
+        let moment = self.moment();
+        self.jury.verdict(checker, moment).fail(guarantee, observed);
+    }
+
+    /// Injects a fault. A node that it stops stays down until [`Self::start_node`].
+    pub(crate) fn apply(&mut self, fault: &Fault) {
+        if let Fault::Crash { node, .. } | Fault::PowerLoss { node, .. } = fault {
+            self.hosts[*node].returning = true;
+        }
+        let is_effective = matches!(self.inject(fault), Effect::Now);
+        let tally = self.tally.fault(fault.kind());
+        tally.fired += 1;
+        tally.effective += u64::from(is_effective);
+    }
+
+    pub(crate) fn is_node_running(&self, node: usize) -> bool {
+        self.hosts[node].is_running()
+    }
+
+    pub(crate) fn start_node(&mut self, node: usize) {
+        self.start(node);
+    }
+
+    pub(crate) fn end_faults(&mut self) {
+        for node in 0..self.hosts.len() {
+            if !self.hosts[node].is_absent {
+                self.start(node);
+            }
+        }
+        self.heal();
+        self.jury.ghost_mut().health.end_faults(self.engine.now());
+    }
+
+    /// Returns the partitions of the scenario and those that a running broker knows.
+    pub(crate) fn known_partitions(&self) -> BTreeSet<TopicPartition> {
+        let places = self.jury.ghost().places();
+        let probes = (0..self.hosts.len()).filter_map(|node| self.probe_of(node));
+        let assigned = probes
+            .flat_map(|probe| probe.assigned)
+            .map(|assigned| assigned.partition);
+        places
+            .all()
+            .map(|place| places.partition(place).clone())
+            .chain(assigned)
+            .collect()
+    }
+}
