@@ -9,6 +9,7 @@ const JOBS: &[&str] = &[
     "retention-by-time",
     "retention-by-size",
     "segment-removal",
+    "flush-by-time",
     "log-compacted",
     "directory-removal",
     "recovery-point-checkpoint",

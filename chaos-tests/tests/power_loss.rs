@@ -69,6 +69,31 @@ fn replicated_loses_only_what_was_unsynced() {
     assert!(allowed(&reports, LOSS) > 0, "no loss was seen");
 }
 
+/// `flush.messages=N`: a power loss takes fewer than N acknowledged records of a partition. `flush.ms` bounds the loss too.
+#[test]
+fn flush_intervals_bound_the_loss() {
+    let lost = |name: &str, value: &str| {
+        let scenario = Scenario::new("power_loss", "flush_intervals_bound_the_loss")
+            .topic("orders", 1, Rule::Replicated)
+            .config(name, value)
+            .producers(Producers::new(2, Acks::All))
+            .producers(Producers::new(2, Acks::Leader))
+            .lasting_ms(4_000)
+            .fault_at(3_000, power_loss(Survival::Nothing));
+        let reports = check(4, &scenario);
+        reports
+            .chunks(1)
+            .map(|report| allowed(report, LOSS))
+            .max()
+            .unwrap()
+    };
+    let unbounded = lost("flush.ms", "60000");
+    let (by_count, by_time) = (lost("flush.messages", "8"), lost("flush.ms", "50"));
+    assert!(unbounded > 100, "{unbounded}");
+    assert!(by_count < 8, "{by_count}");
+    assert!(by_time < unbounded / 10, "{by_time} of {unbounded}");
+}
+
 /// Rule `replicated`: the page cache outlives the process, so a kill alone loses nothing.
 #[test]
 fn kill_loses_nothing_under_replicated() {

@@ -13,17 +13,17 @@ use crate::{
 
 impl Cluster {
     /// Starts to emit changes. The history that a node replays at startup is not emitted.
-    pub(crate) fn report_changes(&mut self) {
-        self.reports_from = match self.registration {
-            Some(_) => self.controller.committed_end(),
-            // A controller-only node is ready before it has replayed its log.
-            None => self.raft.probe().log_end,
-        };
+    pub(crate) const fn report_changes(&mut self) {
+        self.reports_changes = true;
     }
 
     /// Call this before the batch is replayed: the image supplies the previous values.
     pub(super) fn report(&mut self, base_offset: Offset, records: &[Record]) {
-        if base_offset >= self.reports_from.max(self.controller.committed_end()) {
+        // A controller-only node is ready before it has caught up.
+        if self.reports_changes
+            && self.has_caught_up
+            && base_offset >= self.controller.committed_end()
+        {
             let mut changes = Vec::new();
             for record in records {
                 describe(self.image(), record, &mut changes);

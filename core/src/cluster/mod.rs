@@ -108,8 +108,7 @@ pub(crate) struct Cluster {
     errands: Errands,
     features: FeatureUpdates,
     askers: BTreeMap<Ticket, Asker>,
-    /// The first offset whose changes are emitted as events.
-    reports_from: Offset,
+    reports_changes: bool,
     next_ticket: u64,
     events: VecDeque<ClusterEvent>,
     watch: Watch,
@@ -165,7 +164,7 @@ impl Cluster {
             features: FeatureUpdates::new(config, founding_id),
             askers: BTreeMap::new(),
             has_caught_up: false,
-            reports_from: Offset::MAX,
+            reports_changes: false,
             next_ticket: 0,
             events: VecDeque::new(),
             watch: Watch::default(),

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|start|embedded|memory|groups|compaction|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -31,6 +31,7 @@ mod floor;
 mod groups;
 mod measure;
 mod memory;
+mod monitoring;
 mod records;
 mod replicated;
 mod report;
@@ -53,6 +54,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("records") {
         records::run(&plan, &scratch());
+    }
+    if plan.asks_for("monitoring") {
+        monitoring::run(&plan, &scratch());
     }
     if plan.asks_for("start") {
         passed &= start::run(&plan, &scratch());

@@ -26,6 +26,7 @@ pub(super) enum Kind {
     GroupAssigned,
     GroupWarning,
     ConnectionClosed,
+    RequestDenied,
 }
 
 impl Kind {
@@ -43,6 +44,7 @@ impl Kind {
         "group_assigned",
         "group_warning",
         "connection_closed",
+        "request_denied",
     ];
 }
 
@@ -66,6 +68,7 @@ pub(super) fn kind(event: &Event) -> Option<Kind> {
         Event::GroupAssigned { .. } => Kind::GroupAssigned,
         Event::GroupWarning { .. } => Kind::GroupWarning,
         Event::ConnectionRefused { .. } => Kind::ConnectionClosed,
+        Event::RequestDenied { .. } => Kind::RequestDenied,
         _ => return None,
     })
 }

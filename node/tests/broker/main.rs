@@ -6,10 +6,12 @@
 )]
 
 mod compaction;
+mod configuration;
 mod driver;
 mod embedded;
 mod formats;
 mod kills;
 mod memory;
+mod monitoring;
 mod records;
 mod start;

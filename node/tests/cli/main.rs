@@ -9,6 +9,7 @@ mod failover;
 mod groups;
 mod healing;
 mod running;
+mod scripting;
 mod slow_broker;
 mod transactions;
 

@@ -60,6 +60,7 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
         );
         scenario = scenario.fault_at(at, Fault::Audit { audit, place });
     }
+    scenario = super::flush_intervals::with_flush_intervals(scenario, seed);
     super::compaction::with_compaction(scenario, seed)
 }
 

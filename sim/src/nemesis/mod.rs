@@ -23,6 +23,7 @@ mod audits;
 mod beside;
 mod cluster;
 mod compaction;
+mod flush_intervals;
 mod recreation;
 mod transactions;
 

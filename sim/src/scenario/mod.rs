@@ -249,6 +249,7 @@ impl Scenario {
     #[must_use]
     pub fn config(mut self, name: &str, value: &str) -> Self {
         let (topic, _) = self.topics.last_mut().expect("a topic to configure");
+        topic.configs.retain(|(known, _)| known != name);
         topic.configs.push((name.to_owned(), value.to_owned()));
         self
     }

@@ -1,0 +1,217 @@
+//! Configuration from files, variables and providers, in the forms that deployments have it.
+
+use std::{
+    fs::{self, File},
+    process::{Command, Stdio},
+    thread,
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use seedlog::config::NodeConfig;
+use seedlog_core::protocol::messages::MetadataRequestData;
+use seedlog_test_support::{
+    broker::Process,
+    paths::{binary, temp_dir},
+    raw::Connection,
+};
+use tempfile::TempDir;
+
+const LOOPBACK: &str = "PLAINTEXT://127.0.0.1:0";
+const PROVIDERS: &str = "config.providers=e, f, d
+config.providers.e.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+config.providers.f.class=org.apache.kafka.common.config.provider.FileConfigProvider
+config.providers.d.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+
+/// A working directory with a properties file named `conf`.
+struct Dir(TempDir);
+
+impl Dir {
+    fn new(settings: &str) -> Self {
+        let dir = Self(temp_dir());
+        dir.write("conf", &format!("listeners={LOOPBACK}\n{settings}"));
+        dir
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.0.path().join(name), text).unwrap();
+    }
+
+    fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.0.path().join(name)).unwrap()
+    }
+
+    /// Returns the log if the node does not start.
+    fn start(&self, line: &str, variables: &[(&str, &str)]) -> Result<Process, String> {
+        let mut command = Command::new("nohup");
+        command
+            .arg(binary())
+            .args(line.split(' '))
+            .envs(variables.iter().copied())
+            .current_dir(self.0.path());
+        let log = File::create(self.0.path().join("log")).unwrap();
+        let mut process = Process::spawn(command.stdout(Stdio::piped()).stderr(log));
+        match process.ready(Duration::from_secs(60)) {
+            true => Ok(process),
+            false => Err(self.read("log")),
+        }
+    }
+}
+
+fn id_and_rack(process: &Process) -> (i32, String) {
+    let metadata = Connection::to(process.address())
+        .call(9, &MetadataRequestData::default())
+        .unwrap();
+    let broker = &metadata.brokers[0];
+    (
+        broker.node_id,
+        broker
+            .rack
+            .as_ref()
+            .map_or("", |rack| rack.as_str())
+            .to_owned(),
+    )
+}
+
+#[test]
+fn every_encoding_and_line_end_gives_the_same_settings() {
+    let dir = temp_dir();
+    let file = dir.path().join("conf");
+    let lines = [
+        "broker.rack=Zürich\\ud83c\\udf31 \t",
+        "# größer",
+        "log.dirs=/a/\\",
+        "  b ",
+        "metadata.log.dir=/a/b ",
+        "listeners=PLAINTEXT://127.0.0.1:0",
+    ];
+    for end in ["\n", "\r\n", "\r"] {
+        let text = lines.join(end);
+        let marked = format!("\u{feff}{text}");
+        let encodings: [Vec<u8>; 5] = [
+            text.chars()
+                .map(|character| character.try_into().unwrap())
+                .collect(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.into(),
+            text.into(),
+        ];
+        for bytes in encodings {
+            fs::write(&file, &bytes).unwrap();
+            let config = NodeConfig::load(&file, &[]).unwrap();
+            assert_eq!(
+                config.broker_config(&[]).rack.unwrap(),
+                "Zürich🌱",
+                "{bytes:?}"
+            );
+            assert_eq!(config.log_dirs[0].to_str(), Some("/a/b"));
+            assert_eq!(config.notes, [""; 0]);
+        }
+    }
+}
+
+#[test]
+fn variables_configure_a_node_unless_it_has_a_file() {
+    let dir = Dir::new("log.dirs=first\nlog.dirs=from-file\nforged\\nline=1");
+    assert!(dir.start("start", &[]).unwrap_err().contains("--config"));
+    let variables = [
+        ("KAFKA_LISTENERS", LOOPBACK),
+        ("KAFKA_NODE_ID", "7"),
+        ("KAFKA_LOG_DIRS", "from-env"),
+        ("KAFKA_BROKER_RACK", "\\u0041 "),
+        ("KAFKA_A_B__C___D", "hunter2"),
+        ("KAFKA_HEAP_OPTS", "-Xmx1g"),
+        ("CLUSTER_ID", "x"),
+    ];
+    assert_eq!(
+        id_and_rack(&dir.start("start", &variables).unwrap()),
+        (7, "A".into())
+    );
+    assert!(dir.read("from-env/meta.properties").contains("node.id=7"));
+    let mut log = dir.read("log");
+    assert_eq!(
+        id_and_rack(&dir.start("start --config conf", &variables).unwrap()),
+        (1, String::new())
+    );
+    log += &dir.read("log");
+    for warning in [
+        "unknown setting a.b_c-d",
+        "KAFKA_HEAP_OPTS has no effect",
+        "CLUSTER_ID has no effect",
+        "KAFKA_LOG_DIRS, KAFKA_NODE_ID",
+        "log.dirs is set more than once; line 3",
+        "unknown setting forged\\nline",
+    ] {
+        assert!(
+            log.contains(warning) && !log.contains("hunter2"),
+            "{warning}: {log}"
+        );
+    }
+}
+
+#[test]
+fn providers_resolve_placeholders_or_stop_the_start() {
+    let dir = Dir::new(&format!(
+        "{PROVIDERS}\nlog.dirs=${{e:DATA}}\nbroker.rack=${{f:more:zone}}-${{d:.:row}}"
+    ));
+    dir.write("more", "zone=west");
+    dir.write("row", "4\n");
+    let start = |variables: &[(&str, &str)]| dir.start("start --config conf", variables);
+    assert!(
+        start(&[])
+            .unwrap_err()
+            .contains("log.dirs: cannot resolve ${e:DATA}")
+    );
+    assert_eq!(
+        id_and_rack(&start(&[("DATA", "data")]).unwrap()).1,
+        "west-4"
+    );
+    assert!(!dir.read("log").contains("config.providers"));
+
+    // Where release 0.1.0 put the data.
+    fs::rename(dir.0.path().join("data"), dir.0.path().join("${e:DATA}")).unwrap();
+    assert!(
+        start(&[("DATA", "data")])
+            .unwrap_err()
+            .contains("move that directory to data")
+    );
+}
+
+#[test]
+fn hangup_does_not_stop_a_node_under_nohup() {
+    let dir = Dir::new("log.dirs=data");
+    let process = dir.start("start --config conf", &[]).unwrap();
+    kill_process(
+        Pid::from_raw(process.pid().cast_signed()).unwrap(),
+        Signal::HUP,
+    )
+    .unwrap();
+    thread::sleep(Duration::from_millis(300));
+    assert_eq!(id_and_rack(&process).0, 1);
+    assert!(process.stop().success());
+}
+
+#[test]
+fn dev_advertises_the_given_address() {
+    let dir = Dir::new("");
+    let process = dir
+        .start(
+            "dev --listen 127.0.0.1:0 --brokers 2 --advertise 127.0.0.9:100",
+            &[],
+        )
+        .unwrap();
+    assert_eq!(
+        format!("{:?}", process.addresses()),
+        "[127.0.0.9:100, 127.0.0.9:101]"
+    );
+    let process = dir
+        .start(
+            "dev --listen 127.0.0.1:0 --data one --advertise 127.0.0.9",
+            &[],
+        )
+        .unwrap();
+    let mut client = Connection::to(([127, 0, 0, 1], process.address().port()).into());
+    let metadata = client.call(9, &MetadataRequestData::default()).unwrap();
+    assert_eq!(metadata.brokers[0].host.as_str(), "127.0.0.9");
+}
