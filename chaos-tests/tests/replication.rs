@@ -432,17 +432,44 @@ fn controller_with_an_empty_disk_is_refused_by_name() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// A new broker is started beside a cluster that runs: it is registered and serves, and nobody else notices.
+/// A new broker is started beside a cluster that runs: it is registered and serves. Without balancing, no leader changes.
 #[test]
 fn new_broker_joins_a_running_cluster() {
     let name = "new_broker_joins_a_running_cluster";
     let scenario = scenario(name, Rule::Replicated)
+        .property("seedlog.balance.auto.enable", "false")
         .late_broker()
         .fault_at(5_000, Fault::Join { node: 3 });
     let reports = check(1, &scenario);
     assert_eq!(effective(&reports, "join"), 1);
     assert_eq!(leaders_changed(&reports), 0);
     assert!(reports.iter().all(|r| r.tally.acknowledged > 500));
+}
+
+/// The ReplicaMoves checker demands replica counts within one of each other: four on each broker.
+#[test]
+fn cluster_grows_from_3_to_30_brokers_and_ends_balanced() {
+    let name = "cluster_grows_from_3_to_30_brokers_and_ends_balanced";
+    let mut scenario = Scenario::new("replication", name)
+        .brokers(3)
+        .topic("orders", 40, Rule::Durable)
+        .replication(3, 2)
+        .idempotent_producers(Producers::new(1, Acks::All))
+        .lasting_ms(14_000);
+    for node in 3..30 {
+        let at = if node < 10 { 2_000 } else { 8_000 };
+        scenario = scenario.late_broker().fault_at(at, Fault::Join { node });
+    }
+    let reports = check(1, &scenario);
+    assert_eq!(effective(&reports, "join"), 27 * reports.len() as u64);
+    // Growing to 10 takes 7 * 12 moves, and growing to 30 another 20 * 4.
+    let moves = events(&reports, "replica-deletion") / reports.len() as u64;
+    assert!((164..=180).contains(&moves), "{moves} replicas moved");
+    assert!(
+        reports
+            .iter()
+            .all(|report| report.findings.allowed.is_empty())
+    );
 }
 
 /// A topic that is created once a new broker has joined may live there, and is as safe as any.

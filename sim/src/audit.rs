@@ -35,6 +35,12 @@ pub enum Audit {
     Compaction,
     /// The same with aborted transactions, offset commits and compacted internal topics. Needs a scenario without applications.
     CoordinatorCompaction,
+    /// Moves the partition to two to four random brokers, then cancels, redirects or reverses that. Needs several replicas or one broker.
+    Reassignment,
+    /// Decommissions the broker whose index is the audit's `place`.
+    Decommission,
+    /// Rebalances all partitions, manually assigned ones included.
+    Rebalance,
 }
 
 impl Audit {
@@ -52,6 +58,9 @@ impl Audit {
         Self::Cluster,
         Self::Compaction,
         Self::CoordinatorCompaction,
+        Self::Reassignment,
+        Self::Decommission,
+        Self::Rebalance,
     ];
 
     /// Returns its name as a checker, and as an activity once it has completed.
@@ -68,6 +77,9 @@ impl Audit {
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Cluster => "audit-cluster",
+            Self::Reassignment => "audit-reassignment",
+            Self::Decommission => "audit-decommission",
+            Self::Rebalance => "audit-rebalance",
             Self::Compaction => "audit-compaction",
             Self::CoordinatorCompaction => "audit-coordinator-compaction",
         }

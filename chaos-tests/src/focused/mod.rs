@@ -4,6 +4,7 @@
 
 mod clients;
 pub(crate) mod healing;
+mod moves;
 mod replication;
 
 use seedlog_sim::{
@@ -49,6 +50,8 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x16, "zombie-controller", replication::zombie_controller),
     cluster(0x17, "catch-up", replication::catch_up),
     cluster(0x18, "elections", replication::elections),
+    cluster(0x20, "reassignments", moves::reassignments),
+    cluster(0x21, "balancing", moves::balancing),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|move|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -32,6 +32,7 @@ mod groups;
 mod measure;
 mod memory;
 mod monitoring;
+mod moving;
 mod records;
 mod replicated;
 mod report;
@@ -69,6 +70,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("groups") {
         passed &= groups::run(&plan, &scratch());
+    }
+    if plan.asks_for("move") {
+        moving::run(&plan, &scratch());
     }
     if plan.asks_for("compaction") {
         compaction::run(&plan, &scratch());

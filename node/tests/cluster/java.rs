@@ -196,7 +196,7 @@ fn await_progress(producer: &mut Running, groups: &mut [Group<'_>]) {
 }
 
 /// Writes ascending values until the channel closes, and returns their number.
-fn feed(mut input: ChildStdin, stopped: &Receiver<()>) -> usize {
+pub(crate) fn feed(mut input: ChildStdin, stopped: &Receiver<()>) -> usize {
     let mut sent = 0;
     while stopped.recv_timeout(Duration::from_millis(4)) == Err(RecvTimeoutError::Timeout) {
         input
@@ -207,7 +207,7 @@ fn feed(mut input: ChildStdin, stopped: &Receiver<()>) -> usize {
     sent
 }
 
-fn read_log(trio: &Trio) -> Vec<Delivery> {
+pub(crate) fn read_log(trio: &Trio) -> Vec<Delivery> {
     let mut log = Vec::new();
     for partition in 0..PARTITIONS {
         let mut leader = Connection::to(trio.addresses()[trio.leader(partition) - 1]);

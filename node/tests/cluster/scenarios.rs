@@ -7,7 +7,7 @@ use std::{
 };
 
 use crate::{
-    java,
+    elastic, java,
     links::Links,
     load::{Acknowledged, Dice, Load, Outcome},
     streams,
@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 8] = [
+pub(crate) const ALL: [(&str, Scenario); 10] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -36,6 +36,11 @@ pub(crate) const ALL: [(&str, Scenario); 8] = [
         "java clients lose leader and coordinator",
         java::leader_and_coordinator_killed,
     ),
+    (
+        "grow, shrink and replace disks",
+        elastic::grow_shrink_and_replace_disks,
+    ),
+    ("reassignment tool", elastic::reassignment_tool),
     ("streams word count", streams::word_count),
 ];
 

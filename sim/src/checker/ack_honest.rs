@@ -38,7 +38,11 @@ impl Checker for AckHonest {
                 continue;
             }
             for member in partition.isr.iter().filter_map(|id| ghost.node(*id)) {
-                let excused = ghost.is_beyond(member) || ghost.has_gap(member, place);
+                let excused = ghost.is_beyond(member)
+                    || ghost.has_gap(member, place)
+                    || ghost
+                        .replica_sets
+                        .was_added_since(member, place, partition.partition_epoch);
                 let safe = ghost.safe_end(member, place, partition.leader_epoch);
                 if !excused && safe.is_some_and(|safe| safe < now) {
                     verdict.fail(

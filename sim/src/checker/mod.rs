@@ -63,6 +63,7 @@ mod real_time_order;
 mod recovery_oracle;
 mod rejoin;
 mod replay_equal;
+mod replica_moves;
 mod snapshot_log;
 mod stable_leader;
 mod strong_isr;
@@ -350,6 +351,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<zombie_controller::ZombieController>::default(),
         Box::<unclean_exclusion::UncleanExclusion>::default(),
         Box::<fit_members::FitMembers>::default(),
+        Box::<replica_moves::ReplicaMoves>::default(),
         Box::<leader_completeness::LeaderCompleteness>::default(),
         Box::<trunc_below_hw::TruncBelowHw>::default(),
         Box::new(log_matching::LogMatching),

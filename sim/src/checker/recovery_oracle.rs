@@ -64,6 +64,11 @@ impl Checker for RecoveryOracle {
                 }
             }
             Seen::Probe { node, disk, .. } => {
+                if let Some(left) = self.left.get_mut(node) {
+                    for place in ghost.replica_sets.removed_from(*node) {
+                        left.logs.remove(&place);
+                    }
+                }
                 let opened = std::mem::take(&mut self.opened);
                 for (opener, place, start, end) in opened {
                     if opener == *node && !ghost.is_beyond(opener) {

@@ -24,6 +24,9 @@ impl Checker for TruncBelowHw {
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {
+                for place in ghost.replica_sets.removed_from(*node) {
+                    self.held.remove(&(*node, place));
+                }
                 for partition in probe.partitions.iter().filter(|p| !p.offline) {
                     let Some(place) = partition.place else {
                         continue;

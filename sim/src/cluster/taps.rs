@@ -126,6 +126,9 @@ impl Cluster {
             {
                 self.count("segment-removal")
             }
+            FileOp::Rename { to, .. } if to.name().ends_with("-delete") => {
+                self.count("replica-deletion")
+            }
             FileOp::RemoveDir { .. } if self.taps.is_timer => self.count("directory-removal"),
             FileOp::Rename { to, .. }
                 if to.relative().starts_with(METADATA_FOLDER)

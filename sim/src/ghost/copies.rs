@@ -205,6 +205,13 @@ impl Copies {
         }
     }
 
+    /// A node no longer has a replica.
+    pub(super) fn remove(&mut self, at: SimTime, node: usize) {
+        self.end_leadership(at, node);
+        self.copies.remove(&node);
+        self.batches.forget(node);
+    }
+
     /// A copy lost what it had from an offset on.
     pub(super) fn cut(&mut self, node: usize, from: i64) {
         if let Some(copy) = self.copies.get_mut(&node) {

@@ -48,7 +48,7 @@ pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
-    image: MetadataImage,
+    pub(super) image: MetadataImage,
     /// One past the last record that was replayed.
     end: i64,
 }
@@ -135,6 +135,8 @@ impl Ghost {
     /// A node calls the metadata log committed up to an end.
     pub(super) fn hear_metadata(&mut self, at: SimTime, committed: i64, disk: &Disk) {
         for (end, record) in self.metadata.read(committed, disk) {
+            self.replica_sets
+                .before_replay(&self.metadata.image, &record);
             match self.metadata.replay(&record) {
                 Some(Agreed::InSync {
                     partition,
@@ -150,6 +152,7 @@ impl Ghost {
                         continue;
                     };
                     self.see_retention(place, topic_id, end);
+                    self.see_replicas(place, is_unclean, end);
                     if is_unclean {
                         self.elect_uncleanly(at, place, leader, epoch);
                     }

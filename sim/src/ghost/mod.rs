@@ -29,6 +29,7 @@ mod known;
 mod metadata;
 mod promise;
 mod repair;
+mod replica_sets;
 mod setting;
 mod settings;
 
@@ -131,6 +132,7 @@ pub struct Ghost {
     /// The end of the metadata log up to which anybody has heard it.
     heard: i64,
     metadata: Metadata,
+    pub(crate) replica_sets: replica_sets::ReplicaSets,
     /// Nodes whose last process ended uncleanly and that did not serve since, and whether another one has started.
     unclean: BTreeMap<usize, bool>,
 }
@@ -157,6 +159,7 @@ impl Ghost {
             taken: BTreeMap::new(),
             heard: 0,
             metadata: Metadata::default(),
+            replica_sets: replica_sets::ReplicaSets::default(),
             unclean: BTreeMap::new(),
         }
     }
@@ -336,6 +339,7 @@ impl Ghost {
         }
         let read = &mut self.health.of_mut(node).metadata_end;
         *read = probe.committed_metadata.max(*read);
+        self.forget_removed(at, node, probe);
         for assigned in &changes.assigned {
             if let Some(place) = self.places.place(&assigned.partition) {
                 let epochs = (assigned.partition_epoch, assigned.epoch);

@@ -16,7 +16,7 @@ use crate::time::SimTime;
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
-    copies: usize,
+    pub(super) copies: usize,
     min_isr: Setting<usize>,
     /// Whether a copy counts only when it is flushed.
     durable: Setting<bool>,

@@ -7,7 +7,7 @@ use crate::{
     scenario::Scenario,
 };
 
-/// Adds audits and short timers to half of the swarm scenarios.
+/// Adds audits and short timers to half of the swarm scenarios, and reassignments to half of the rest.
 ///
 /// Everything is drawn from a stream of its own, so the other seeds run unchanged. A scenario that changes always gains a
 /// [`Fault::Audit`].
@@ -15,7 +15,7 @@ use crate::{
 pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("audits");
     if stream.one_in(2) {
-        return scenario;
+        return super::moves::with_moves(scenario, seed);
     }
     scenario = with_retention(scenario, stream);
     if scenario.brokers > 1 {

@@ -24,6 +24,7 @@ mod beside;
 mod cluster;
 mod compaction;
 mod flush_intervals;
+mod moves;
 mod recreation;
 mod transactions;
 

@@ -6,6 +6,8 @@
 mod commands;
 mod layout;
 mod plan;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +75,7 @@ impl Balancer {
                 return;
             }
             Record::RegisterBroker(broker) => {
+                self.unregister_at.remove(&broker.broker_id);
                 let is_new = image.broker(broker.broker_id).is_none();
                 if is_new && image.partition_count() > 0 && image.supports(Capability::Reassignment)
                 {

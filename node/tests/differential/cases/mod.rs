@@ -28,6 +28,7 @@ mod metadata;
 mod produce;
 mod produce_batches;
 mod produce_limits;
+mod reassignments;
 mod replace_configs;
 mod transactions;
 
@@ -128,6 +129,7 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     list_offsets::add(&mut cases);
     delete_records::add(&mut cases);
     elect_leaders::add(&mut cases);
+    reassignments::add(&mut cases);
     idempotence::add(&mut cases);
     groups::add(&mut cases);
     transactions::add(&mut cases);

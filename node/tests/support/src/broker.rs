@@ -37,7 +37,7 @@ impl FlushPolicy {
 /// A folder with settings and data on which a broker runs again and again.
 #[derive(Debug)]
 pub struct Site {
-    folder: PathBuf,
+    pub(crate) folder: PathBuf,
     address: SocketAddr,
     binary: PathBuf,
 }

@@ -109,6 +109,40 @@ impl Trio {
         nodes.map(|node| node.site.address()).collect()
     }
 
+    /// Sets up a broker-only node with the settings of node 1, and returns its id.
+    pub fn add_broker(&mut self) -> usize {
+        let (id, [client, inside]) = (self.nodes.len() + 1, free_ports());
+        let first = &self.nodes[0].site.folder;
+        let shared = fs::read_to_string(first.join("server.properties")).expect("node 1 is set up");
+        let listeners = format!("PLAINTEXT://{client},INSIDE://{inside}");
+        let settings = format!(
+            "{shared}process.roles=broker\nnode.id={id}\nlisteners={listeners}\nadvertised.listeners={listeners}"
+        );
+        let site = Site::with(
+            &first.with_file_name(format!("node-{id}")),
+            client,
+            &settings,
+        );
+        self.nodes.push(Node {
+            site,
+            process: None,
+        });
+        id
+    }
+
+    /// Empties the log directory of a stopped node.
+    pub fn replace_disk(&self, id: usize) {
+        let data = self.nodes[id - 1].site.folder.join("data");
+        fs::remove_dir_all(&data)
+            .and_then(|()| fs::create_dir(&data))
+            .expect("the directory can be emptied");
+    }
+
+    /// Whether a node has a directory for a partition of the load.
+    pub fn has_log(&self, id: usize, partition: i32) -> bool {
+        self.nodes[id - 1].site.partition(TOPIC, partition).exists()
+    }
+
     /// Makes a node run another binary from its next start on.
     pub fn install(&mut self, id: usize, binary: &Path) {
         self.nodes[id - 1].site.install(binary);

@@ -10,6 +10,7 @@ macro_rules! message {
 mod cluster;
 mod compaction;
 mod groups;
+mod moves;
 mod partition;
 mod reads;
 mod script;
@@ -109,6 +110,9 @@ impl Auditor {
             Audit::Retention => writes::retention(self).await,
             Audit::Sequences => writes::sequences(self).await,
             Audit::ProducerExpiry => writes::producer_expiry(self).await,
+            Audit::Reassignment => moves::reassignment(self).await,
+            Audit::Decommission => moves::decommission(self).await,
+            Audit::Rebalance => moves::rebalance(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Groups => groups::run(self).await,
             Audit::Compaction | Audit::CoordinatorCompaction => compaction::run(self).await,

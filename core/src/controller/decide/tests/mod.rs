@@ -5,6 +5,7 @@ mod brokers;
 mod configs;
 mod elections;
 mod features;
+mod reassignments;
 mod topics;
 
 use rand::SeedableRng;

@@ -1,0 +1,103 @@
+//! Focused scenarios for reassignment and balancing.
+
+use seedlog_sim::{
+    disk::Survival,
+    history::Acks,
+    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Trigger},
+    random::Stream,
+    scenario::{Producers, Rule, Scenario},
+};
+
+fn loaded(scenario: Scenario, partitions: i32, stream: &mut Stream) -> Scenario {
+    let producers = Producers {
+        pause_ms: (50, 200),
+        ..Producers::new(1, Acks::All)
+    };
+    let rule = *stream.pick(&[Rule::Durable, Rule::Durable, Rule::Replicated]);
+    scenario
+        .topic("t0", partitions, rule)
+        .replication(3, 2)
+        .idempotent_producers(producers)
+        .lasting_ms(24_000)
+}
+
+fn restart(node: usize, stream: &mut Stream) -> Fault {
+    let down_ms = stream.magnitude(10..=3_000);
+    match stream.below(3) {
+        0 => Fault::Crash { node, down_ms },
+        1 => Fault::CleanStop { node, down_ms },
+        _ => Fault::PowerLoss {
+            node,
+            down_ms,
+            survival: Survival::Scattered,
+        },
+    }
+}
+
+/// One throttled partition moves away and back, while brokers restart, also in the middle of deleting it.
+pub(super) fn reassignments(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let side = *stream.pick(&["leader", "follower"]);
+    let mut scenario = loaded(scenario.brokers(4), 1, stream)
+        .config(&format!("{side}.replication.throttled.replicas"), "*")
+        .property(&format!("{side}.replication.throttled.rate"), "60000")
+        .property("replica.fetch.max.bytes", "8000");
+    for round in 1..=14 {
+        scenario = scenario.fault_at(
+            round * 1_500,
+            Fault::Audit {
+                audit: Audit::Reassignment,
+                place: 0,
+            },
+        );
+    }
+    for node in 0..4 {
+        let (kind, file) = *stream.pick(&[(OpKind::Rename, "t0-0"), (OpKind::Open, "t0-0/*.log")]);
+        let when = Trigger::Storage {
+            node,
+            kind,
+            file: Glob::new(file),
+            nth: stream.within(1..=3),
+            moment: Moment::After,
+        };
+        scenario = scenario
+            .fault(when, restart(node, stream))
+            .fault_at(stream.within(8_000..=23_000), restart(node, stream));
+    }
+    scenario
+}
+
+/// Two brokers join while controllers fail. One is decommissioned, stops for long enough to be unregistered, and joins again.
+pub(super) fn balancing(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = loaded(scenario, 7, stream)
+        .property("seedlog.balance.throttled.rate", "50000")
+        .property("seedlog.balance.max.moves.per.broker", "2")
+        .fault_at(
+            9_000,
+            Fault::Audit {
+                audit: Audit::Decommission,
+                place: 4,
+            },
+        )
+        .fault_at(
+            stream.within(8_000..=13_000),
+            Fault::Crash {
+                node: 4,
+                down_ms: 14_000,
+            },
+        );
+    for node in [3, 4] {
+        let at = stream.within(2_000..=5_000);
+        let fault = Box::new(restart(0, stream));
+        scenario = scenario
+            .late_broker()
+            .fault_at(at, Fault::Join { node })
+            .fault_at(
+                at + stream.magnitude(50..=8_000),
+                Fault::Aimed {
+                    at: Aim::Controller,
+                    fault,
+                },
+            );
+    }
+    scenario
+}

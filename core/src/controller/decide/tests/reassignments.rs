@@ -1,0 +1,228 @@
+use super::*;
+use crate::{
+    controller::{
+        balancer::Balancer,
+        records::{BalancingV1, PartitionChangeV1},
+    },
+    protocol::{
+        balancing::{BalanceCommand, BalanceReport},
+        messages::{
+            AlterPartitionReassignmentsRequestData,
+            alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        },
+    },
+    time::Instant,
+};
+
+/// Five brokers, and one partition with `min.insync.replicas=2`.
+fn cluster(replicas: &[i32]) -> Desk {
+    let mut desk = Desk::with_brokers(&[1, 2, 3, 4, 5].map(|id| (id, None)));
+    desk.replay(&[FeatureLevelV1 {
+        name: METADATA_VERSION.into(),
+        level: 3,
+    }
+    .into()]);
+    add_topic(&mut desk, replicas);
+    desk.set(2, "t", "min.insync.replicas", "2");
+    desk
+}
+
+fn complete(desk: &mut Desk) {
+    let records = complete_reassignments(
+        &desk.image,
+        &desk.context(),
+        [(directory(99), 0)].into_iter(),
+    );
+    desk.replay(&records);
+    let mut loaded = MetadataImage::new();
+    for record in desk.image.to_snapshot_records() {
+        let _ = loaded.replay(&record).unwrap();
+    }
+    assert_eq!(loaded, desk.image);
+}
+
+fn reassign(desk: &mut Desk, replicas: Option<&[i32]>) -> i16 {
+    let partition = ReassignablePartition::default().with_replicas(replicas.map(<[i32]>::to_vec));
+    let topic = ReassignableTopic::default()
+        .with_name(wire_string("t"))
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
+    let response = desk.decide(|image, context, _| alter_reassignments(image, context, &request));
+    complete(desk);
+    response.responses[0].partitions[0].error_code
+}
+
+/// Sets the ISR and returns the replicas afterwards.
+fn sync(desk: &mut Desk, isr: &[i32]) -> Vec<i32> {
+    let isr = Some(isr.iter().copied().map(NodeId).collect());
+    desk.replay(&[PartitionChangeV1 {
+        isr,
+        ..PartitionChangeV1::none(directory(99), 0)
+    }
+    .into()]);
+    complete(desk);
+    ids(&partition(desk).replicas)
+}
+
+fn command(desk: &Desk, command: BalanceCommand) -> Result<Decision<BalanceReport>, String> {
+    assert_eq!(
+        BalanceCommand::from_request(&command.to_request()),
+        Some(Ok(command))
+    );
+    let decision = Balancer::default().command(&desk.image, &desk.context(), command)?;
+    assert_eq!(
+        BalanceReport::from_response(&decision.reply.to_response()).as_ref(),
+        Some(&decision.reply)
+    );
+    Ok(decision)
+}
+
+#[test]
+fn old_replica_stays_until_the_new_one_is_in_sync_and_the_min_isr_holds() {
+    let desk = &mut cluster(&[1, 2, 3]);
+    assert_eq!(reassign(desk, Some(&[4, 2, 3])), 0);
+    assert_eq!(sync(desk, &[1, 2, 3]), [4, 2, 3, 1]);
+    assert_eq!(sync(desk, &[1, 4]), [4, 2, 3, 1]);
+    assert_eq!(sync(desk, &[1, 4, 2]), [4, 2, 3]);
+    assert_eq!(state(desk), (4, vec![4, 2], vec![], 1));
+}
+
+#[test]
+fn cancellation_restores_the_replicas_from_before_the_first_target() {
+    let desk = &mut cluster(&[1, 2]);
+    for target in [Some(&[1, 3][..]), Some(&[1, 4]), None] {
+        assert_eq!(reassign(desk, target), 0);
+    }
+    assert_eq!(ids(&partition(desk).replicas), [1, 2]);
+    assert_eq!(state(desk), (1, vec![1, 2], vec![], 1));
+    assert_eq!(
+        reassign(desk, None),
+        ErrorCode::NoReassignmentInProgress.code()
+    );
+}
+
+#[test]
+fn cancellation_keeps_a_new_replica_that_commits_rely_on() {
+    let desk = &mut cluster(&[1, 2]);
+    reassign(desk, Some(&[3, 4]));
+    sync(desk, &[1, 3]);
+    assert_eq!(reassign(desk, None), 0);
+    assert_eq!(ids(&partition(desk).replicas), [1, 2, 3, 4]);
+    assert_eq!(sync(desk, &[1, 3, 2]), [1, 2]);
+
+    reassign(desk, Some(&[3, 4]));
+    sync(desk, &[1, 3]);
+    desk.fence(1);
+    assert_eq!(
+        reassign(desk, None),
+        ErrorCode::InvalidReplicaAssignment.code()
+    );
+}
+
+#[test]
+fn added_replica_is_not_eligible_while_the_only_original_one_commits_alone() {
+    let desk = &mut cluster(&[1]);
+    reassign(desk, Some(&[1, 2, 3]));
+    sync(desk, &[1, 2]);
+    desk.fence(2);
+    assert_eq!(state(desk), (1, vec![1], vec![], 1));
+}
+
+#[test]
+fn unregistered_broker_is_neither_in_sync_nor_eligible() {
+    let desk = &mut cluster(&[1, 2]);
+    let records = unregister_broker(&desk.image, &desk.context(), NodeId(1)).unwrap();
+    desk.replay(&records);
+    assert_eq!(state(desk), (2, vec![2], vec![], 1));
+    assert!(desk.image.broker(NodeId(1)).is_none());
+}
+
+#[test]
+fn only_a_decommission_moves_a_manual_assignment() {
+    let desk = &mut cluster(&[1, 2]);
+    desk.replay(&[partition_of(directory(99), 1, &[1, 2]).into()]);
+    let records = desk.image.mark_manual(directory(99), [0, 1]);
+    desk.replay(&records);
+    for include_manual in [false, true] {
+        let plan = command(
+            desk,
+            BalanceCommand::Rebalance {
+                include_manual,
+                dry_run: true,
+            },
+        )
+        .unwrap();
+        assert_eq!(
+            (plan.reply.queued > 0, plan.records.len()),
+            (include_manual, 0)
+        );
+    }
+    let plan = command(
+        desk,
+        BalanceCommand::Decommission {
+            broker: NodeId(2),
+            dry_run: false,
+        },
+    )
+    .unwrap();
+    assert_eq!(plan.reply.queued, 2);
+    desk.replay(&plan.records);
+    assert_eq!(
+        reassign(desk, Some(&[2, 3])),
+        ErrorCode::InvalidReplicaAssignment.code()
+    );
+}
+
+#[test]
+fn impossible_plans_are_rejected_with_the_reason() {
+    let decommission = |id| BalanceCommand::Decommission {
+        broker: NodeId(id),
+        dry_run: false,
+    };
+    let rebalance = BalanceCommand::Rebalance {
+        include_manual: false,
+        dry_run: false,
+    };
+    for (replicas, request, reason) in [
+        (
+            &[1, 2, 3, 4][..],
+            decommission(1),
+            "t-0 has replication factor 4, but only 3 live",
+        ),
+        (&[5], decommission(5), "t-0 has no leader"),
+        (&[1], decommission(9), "broker 9 is not registered"),
+        (&[1], rebalance, "broker 5 is down"),
+    ] {
+        let desk = &mut cluster(replicas);
+        desk.fence(5);
+        let error = command(desk, request).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
+fn join_starts_a_rebalance_in_a_new_cluster_and_in_an_upgraded_one_that_opted_in() {
+    for (is_automatic, setting, starts) in [
+        (true, None, true),
+        (false, None, false),
+        (false, Some("TRUE"), true),
+        (true, Some("false"), false),
+    ] {
+        let desk = &mut cluster(&[1]);
+        desk.replay(&[BalancingV1 {
+            is_automatic,
+            joining: vec![NodeId(5)],
+            ..BalancingV1::default()
+        }
+        .into()]);
+        if let Some(value) = setting {
+            desk.set(4, "", "seedlog.balance.auto.enable", value);
+        }
+        let mut balancer = Balancer::new(&desk.image);
+        balancer.schedule(Instant::ORIGIN, &desk.image);
+        let records = balancer.step(balancer.deadline().unwrap(), &desk.image, &desk.context());
+        desk.replay(&records);
+        assert_eq!(desk.image.balancing().is_rebalancing, starts);
+        assert_eq!(balancer.deadline(), None);
+    }
+}

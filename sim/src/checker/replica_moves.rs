@@ -1,0 +1,98 @@
+//! ReplicaMoves: reassignments are safe and complete, removed replicas leave the disk, and a grown cluster ends balanced.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::ids::NodeId;
+
+use super::{Checker, Phase, Seen, Verdict};
+use crate::{ghost::Ghost, history::Place};
+
+#[derive(Debug, Default)]
+pub(super) struct ReplicaMoves {
+    /// By node, a removed replica whose segments were still in place at the last look.
+    undeleted: BTreeMap<usize, Option<Place>>,
+}
+
+impl Checker for ReplicaMoves {
+    fn name(&self) -> &'static str {
+        "ReplicaMoves"
+    }
+
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        let Seen::Probe { node, disk, .. } = *seen else {
+            return;
+        };
+        if let Some((guarantee, seen)) = &ghost.replica_sets.violation {
+            verdict.fail(*guarantee, seen);
+        }
+        if ghost.phase().0 == Phase::Drain {
+            let places = ghost.places();
+            let is_on_disk = |place: &Place| {
+                !places.is_gone(*place) && !disk.segments(&places.folder(*place)).is_empty()
+            };
+            self.undeleted
+                .insert(node, ghost.replica_sets.removed_from(node).find(is_on_disk));
+        }
+    }
+
+    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
+        if !ghost.is_whole() {
+            return;
+        }
+        if let Some((node, place)) = self
+            .undeleted
+            .iter()
+            .find_map(|(node, place)| Some((node, (*place)?)))
+        {
+            verdict.fail(
+                "a removed replica is deleted",
+                format!(
+                    "broker {} has {}",
+                    node + 1,
+                    ghost.places().partition(place)
+                ),
+            );
+        }
+        let (image, sets) = (ghost.committed_image(), &ghost.replica_sets);
+        let mut counts: BTreeMap<NodeId, usize> =
+            image.brokers().keys().map(|id| (*id, 0)).collect();
+        for topic in image.topics() {
+            for partition in topic.partitions() {
+                if !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
+                {
+                    return verdict.fail(
+                        "a reassignment completes in a healed cluster",
+                        format!("{}: {partition:?}", topic.name()),
+                    );
+                }
+                for id in &partition.replicas {
+                    *counts.entry(*id).or_default() += 1;
+                }
+            }
+        }
+        if let Some(id) = sets.draining.iter().find(|id| counts.remove(id) > Some(0)) {
+            verdict.fail(
+                "a decommissioned broker ends without replicas",
+                format!("broker {id} has some"),
+            );
+        }
+        let is_automatic = !ghost
+            .health
+            .of(0)
+            .properties
+            .contains_key("seedlog.balance.auto.enable");
+        // Racks of different sizes have different shares.
+        let rack = |id: &NodeId| image.broker(*id).map(|broker| &broker.rack);
+        let is_overloaded = |(id, count): (&NodeId, &usize)| {
+            counts
+                .iter()
+                .any(|(other, fewer)| rack(id) == rack(other) && *count > fewer + 1)
+        };
+        if is_automatic && sets.expects_balance() && counts.iter().any(is_overloaded) {
+            verdict.fail(
+                "after a broker has joined, replica counts in a rack end within one of each other",
+                format!("{counts:?}"),
+            );
+        }
+    }
+}
