@@ -36,8 +36,7 @@ pub(crate) fn required(family: Family) -> Vec<&'static str> {
     let apis = ApiKey::ALL
         .iter()
         .filter(|api| is_cluster || !needs_peers(**api));
-    // Known gap: no swarm scenario trims the metadata log, so no node needs a snapshot.
-    let apis = apis.filter(|api| **api != ApiKey::FetchSnapshot);
+
     let jobs = JOBS
         .iter()
         .chain(CLUSTER_JOBS.iter().filter(|_| is_cluster));

@@ -130,6 +130,12 @@ pub const DRILLS: &[Drill] = &[
     ),
     cluster(Planted::B23, &["ElectionSafety", "VoteOnce"]),
     cluster(Planted::B24, &["VoteOnce", "ElectionSafety"]),
+    cluster(Planted::B38, &["ConfigSafety"]),
+    cluster(Planted::B39, &["ConfigSafety"]),
+    cluster(Planted::B40, &["CommitRule", "CommitDurable"]),
+    cluster(Planted::B41, &["CommitRule", "CommitDurable"]),
+    cluster(Planted::B125, &["CommitRule", "CommitDurable"]),
+    cluster(Planted::B126, &["SnapshotContent", "Exemptions"]),
     cluster(Planted::B26, &["LeaderCompleteness", "lost-write"]),
     cluster(
         Planted::B27,

@@ -415,20 +415,23 @@ fn gave_up(reports: &[Report], node: usize, why: &str) -> bool {
     words.all(|words| words.is_some_and(|words| words.contains(why)))
 }
 
-/// The controller comes back with an empty disk: what it voted is gone, so that it is refused by name, and the others go on without it.
+/// The controller comes back with an empty disk: it replaces its voter entry, and the quorum then survives the loss of another node.
 #[test]
-fn controller_with_an_empty_disk_is_refused_by_name() {
-    let name = "controller_with_an_empty_disk_is_refused_by_name";
+fn controller_with_an_empty_disk_rejoins() {
+    let name = "controller_with_an_empty_disk_rejoins";
     let wipe = Fault::Wipe {
         node: 0,
         down_ms: 500,
     };
     let reports = check(
         1,
-        &scenario(name, Rule::Durable).fault_at(6_000, controller(wipe)),
+        &scenario(name, Rule::Durable)
+            .fault_at(6_000, controller(wipe))
+            .fault(Trigger::Heal, controller(crash(3_600_000))),
     );
     assert_eq!(effective(&reports, "wipe"), 1);
-    assert!((0..3).any(|node| gave_up(&reports, node, "disk")));
+    assert_eq!(effective(&reports, "standing-crash"), 1);
+    assert!(events(&reports, "UpdateRaftVoter") > 0);
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
@@ -497,9 +500,11 @@ fn second_node_of_one_id_is_refused_by_name() {
     let name = "second_node_of_one_id_is_refused_by_name";
     let scenario = scenario(name, Rule::Replicated)
         .double_of(1)
+        .lasting_ms(70_000)
         .fault_at(5_000, Fault::Join { node: 3 });
     let reports = check(1, &scenario);
-    assert!(gave_up(&reports, 3, "another disk"));
+    assert!(gave_up(&reports, 3, "node.id"));
+    assert_eq!(events(&reports, "UpdateRaftVoter"), 0);
     assert_eq!(leaders_changed(&reports), 0);
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }

@@ -31,6 +31,8 @@ pub enum Audit {
     Groups,
     /// Describes the brokers, the quorum and the features.
     Cluster,
+    /// Removes a voter and adds it again. Needs a scenario without auto-joining voters.
+    Voters,
     /// Compares the replicas of a compacted topic with a model. Needs a `log.cleaner.backoff.ms` of at most 1,500.
     Compaction,
     /// The same with aborted transactions, offset commits and compacted internal topics. Needs a scenario without applications.
@@ -56,6 +58,7 @@ impl Audit {
         Self::Topics,
         Self::Groups,
         Self::Cluster,
+        Self::Voters,
         Self::Compaction,
         Self::CoordinatorCompaction,
         Self::Reassignment,
@@ -80,6 +83,7 @@ impl Audit {
             Self::Reassignment => "audit-reassignment",
             Self::Decommission => "audit-decommission",
             Self::Rebalance => "audit-rebalance",
+            Self::Voters => "audit-voters",
             Self::Compaction => "audit-compaction",
             Self::CoordinatorCompaction => "audit-coordinator-compaction",
         }

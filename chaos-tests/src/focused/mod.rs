@@ -5,6 +5,7 @@
 mod clients;
 pub(crate) mod healing;
 mod moves;
+mod quorum;
 mod replication;
 
 use seedlog_sim::{
@@ -52,6 +53,8 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x18, "elections", replication::elections),
     cluster(0x20, "reassignments", moves::reassignments),
     cluster(0x21, "balancing", moves::balancing),
+    cluster(0x38, "voter-changes", quorum::voter_changes),
+    cluster(0x39, "disk-replacement", quorum::disk_replacement),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {

@@ -194,10 +194,10 @@ impl Votes {
         left.count() < self.needed(voters)
     }
 
-    /// Returns who granted its vote, in the order of the ids.
+    /// Returns the voters that granted their votes, without bootstrap servers.
     #[must_use]
     pub(super) fn granted(&self) -> Vec<NodeId> {
-        self.granted.iter().copied().collect()
+        self.granted.range(NodeId(0)..).copied().collect()
     }
 }
 

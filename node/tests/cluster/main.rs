@@ -10,6 +10,7 @@
 mod elastic;
 mod java;
 mod load;
+mod quorum;
 mod scenarios;
 mod streams;
 mod upgrade;

@@ -25,13 +25,26 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 10] = [
+pub(crate) const ALL: [(&str, Scenario); 14] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
     ("all brokers killed at once", all_killed),
     ("broker frozen for longer than every timeout", frozen),
     ("links cut one way", cut_one_way),
+    (
+        "quorum changed with kafka-metadata-quorum",
+        crate::quorum::kafka_tool,
+    ),
+    (
+        "quorum heals with a voter list",
+        crate::quorum::with_voter_list,
+    ),
+    (
+        "quorum heals with bootstrap servers",
+        crate::quorum::with_bootstrap_servers,
+    ),
+    ("quorum of one controller", crate::quorum::lone_controller),
     (
         "java clients lose leader and coordinator",
         java::leader_and_coordinator_killed,

@@ -127,18 +127,18 @@ fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) 
 }
 
 fn dead_members(ghost: &Ghost, isr: &[usize]) -> Vec<(Wait, SimTime)> {
-    let has_quorum = (0..ghost.nodes())
-        .filter(|node| ghost.is_voter(*node))
-        .count()
-        > ghost.majority();
     let wait = |&member: &usize| {
-        let down = ghost.health.of(member).down_since?;
+        let down = ghost
+            .health
+            .of(member)
+            .down_since
+            .filter(|_| ghost.has_quorum_without(member))?;
         let others = (0..ghost.nodes()).filter(|other| *other != member);
         let since = others.map(|other| ghost.health.of(other).healthy_since());
         Some((Wait::Fence(member), since.fold(down, SimTime::max)))
     };
     isr.iter()
-        .filter(|_| has_quorum && isr.len() > 1)
+        .filter(|_| isr.len() > 1)
         .filter_map(wait)
         .collect()
 }

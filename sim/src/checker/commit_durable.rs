@@ -57,9 +57,9 @@ impl Checker for CommitDurable {
 
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
-            Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => {
+            Seen::Probe { node, probe, disk } if !ghost.is_quorum_exempt(*node) => {
                 self.metadata(ghost, *node, probe, disk, verdict);
-                for partition in &probe.partitions {
+                for partition in probe.partitions.iter().filter(|_| !ghost.is_beyond(*node)) {
                     self.watermark(ghost, *node, partition, disk, verdict);
                 }
             }
@@ -130,14 +130,15 @@ impl CommitDurable {
             replica.look(disk);
             self.quorum.insert(node, replica);
         }
-        let is_durable = |(node, replica): &(&usize, &Replica)| {
-            ghost.is_voter(**node) && replica.safe >= committed
+        let is_durable = |node| {
+            self.quorum
+                .get(&node)
+                .is_some_and(|replica| replica.safe >= committed)
         };
         if !has_moved || committed <= self.agreed {
             return;
         }
-        let durable = self.quorum.iter().filter(is_durable).count();
-        if durable >= ghost.majority() {
+        if ghost.is_held_by_majority(committed, is_durable) {
             self.agreed = committed;
         } else {
             let safe: Vec<String> = self

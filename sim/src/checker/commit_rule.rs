@@ -45,7 +45,7 @@ impl Checker for CommitRule {
         };
         // What a follower was told may come in the step in which it begins to lead.
         let leads = leader == Some(node) && led == Some(epoch);
-        let (Some((before, now)), true) = (moved, leads && !ghost.is_beyond(node)) else {
+        let (Some((before, now)), true) = (moved, leads && !ghost.is_quorum_exempt(node)) else {
             return;
         };
         let last = self.logs.between(node, before, now).last();
@@ -61,12 +61,12 @@ impl Checker for CommitRule {
                 ),
             );
         }
-        let holders = self.logs.holders(ghost, last);
-        if holders < ghost.majority() {
+        let holders = self.logs.holders(last);
+        if !ghost.is_held_by_majority(now, |node| holders.contains(&node)) {
             verdict.fail(
                 "a majority of the voters holds durably what is committed",
                 format!(
-                    "node {node} in epoch {}: {holders} hold the entry {}..={} of epoch {} up to which it commits",
+                    "node {node} in epoch {}: nodes {holders:?} hold the entry {}..={} of epoch {} up to which it commits",
                     epoch.0, last.base, last.last, last.epoch
                 ),
             );

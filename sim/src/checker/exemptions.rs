@@ -65,22 +65,16 @@ impl Checker for Exemptions {
                 NodeChange::Damaged(done) if done.path.ends_with(".log") => {
                     verdict.allow("partition exempt while a segment is corrupt")
                 }
-                NodeChange::Wiped => verdict.allow("wiped node exempt until it serves again"),
+                NodeChange::Wiped => {
+                    verdict.allow("replicas of a wiped node exempt until it serves again")
+                }
                 NodeChange::Lied => verdict.allow("node exempt after its disk dropped a write"),
                 NodeChange::LeftBehind => {
                     verdict.allow("node exempt from liveness under a permanent fault")
                 }
                 _ => {}
             },
-            Seen::Probe { node, probe, .. }
-                if ghost.is_wiped_voter(node)
-                    && (probe.quorum.voted.is_some() || !probe.partitions.is_empty()) =>
-            {
-                verdict.fail(
-                    "a voter that lost its disk neither votes nor hosts replicas",
-                    format!("broker {} does", node + 1),
-                );
-            }
+
             _ => {}
         }
     }
@@ -123,8 +117,8 @@ fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'sta
         Some("exit after an injected I/O error")
     } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {
         Some("exit after injected corruption")
-    } else if ghost.is_wiped_voter(node) || (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
-        Some("exit of a wiped voter or over a duplicate node id")
+    } else if (0..ghost.nodes()).any(|node| ghost.is_double(node)) {
+        Some("exit over a duplicate node id")
     } else {
         // Its clock may run 10 % fast.
         let is_overdue = health

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::NodeChange;
 use crate::{
     disk::{BatchMark, Disk},
-    ghost::{Ghost, METADATA_FOLDER, marks_from},
+    ghost::{METADATA_FOLDER, marks_from},
     node::Probe,
 };
 
@@ -125,13 +125,17 @@ impl MetadataLogs {
         last.map_or(0, |held| held.last + 1)
     }
 
-    /// Returns how many voters hold a batch durably.
-    pub(super) fn holders(&self, ghost: &Ghost, batch: &Held) -> usize {
-        let holds = |(node, log): &(&usize, &Log)| {
-            let own = log.at(batch.base).filter(|_| ghost.is_voter(**node));
-            own.is_some_and(|own| own.is(batch) && own.is_durable)
+    /// Returns the nodes that hold a batch durably.
+    pub(super) fn holders(&self, batch: &Held) -> Vec<usize> {
+        let holds = |log: &Log| {
+            log.at(batch.base)
+                .is_some_and(|own| own.is(batch) && own.is_durable)
         };
-        self.logs.iter().filter(holds).count()
+        self.logs
+            .iter()
+            .filter(|(_, log)| holds(log))
+            .map(|(node, _)| *node)
+            .collect()
     }
 
     /// Returns whether a node holds a batch.

@@ -28,6 +28,7 @@ mod comebacks;
 mod commit_durable;
 mod commit_rule;
 mod committed_agreement;
+mod config_safety;
 mod converges;
 mod duplicate;
 mod election_safety;
@@ -64,6 +65,7 @@ mod recovery_oracle;
 mod rejoin;
 mod replay_equal;
 mod replica_moves;
+mod snapshot_content;
 mod snapshot_log;
 mod stable_leader;
 mod strong_isr;
@@ -348,6 +350,8 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<match_sound::MatchSound>::default(),
         Box::<replay_equal::ReplayEqual>::default(),
         Box::<snapshot_log::SnapshotLog>::default(),
+        Box::<snapshot_content::SnapshotContent>::default(),
+        Box::<config_safety::ConfigSafety>::default(),
         Box::<zombie_controller::ZombieController>::default(),
         Box::<unclean_exclusion::UncleanExclusion>::default(),
         Box::<fit_members::FitMembers>::default(),

@@ -34,7 +34,9 @@ impl Checker for QuorumCompleteness {
             Seen::Node { node, change, disk } => {
                 return self.logs.change(*node, change, disk);
             }
-            Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => (*node, *probe, *disk),
+            Seen::Probe { node, probe, disk } if !ghost.is_quorum_exempt(*node) => {
+                (*node, *probe, *disk)
+            }
             _ => return,
         };
         let start = probe.quorum.log_start;

@@ -37,7 +37,7 @@ impl Checker for Rejoin {
                 state.words = None;
             }
             NodeChange::Damaged(done) => state.damaged |= !is_made_again(&done.path),
-            NodeChange::Wiped => state.damaged |= ghost.is_voter(*node),
+            NodeChange::Wiped => state.damaged |= ghost.is_quorum_exempt(*node),
             NodeChange::Lied => state.damaged = true,
             NodeChange::GaveUp(words) => {
                 state.ready = false;

@@ -27,7 +27,9 @@ impl Checker for ReplayEqual {
             Seen::Node { node, change, disk } => {
                 return self.logs.change(*node, change, disk);
             }
-            Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => (*node, *probe, *disk),
+            Seen::Probe { node, probe, disk } if !ghost.is_quorum_exempt(*node) => {
+                (*node, *probe, *disk)
+            }
             _ => return,
         };
         let Some((before, now)) = self.logs.see(node, probe, disk) else {

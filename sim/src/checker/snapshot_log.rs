@@ -36,8 +36,13 @@ impl Checker for SnapshotLog {
             ..
         } = probe.quorum;
         let now = (log_start, snapshot, epoch.0);
-        // An incarnation that has read nothing yet shows nothing.
-        if log_end == 0 || ghost.is_beyond(*node) || self.looked.insert(*node, now) == Some(now) {
+        // A node that is still loading has opened its log, but not read its snapshot and epoch.
+        let is_loading = epoch.0 == 0 && probe.committed_metadata == 0;
+        if is_loading
+            || log_end == 0
+            || ghost.is_quorum_exempt(*node)
+            || self.looked.insert(*node, now) == Some(now)
+        {
             return;
         }
         let held = snapshot.unwrap_or_default();
@@ -48,7 +53,8 @@ impl Checker for SnapshotLog {
             );
             return;
         }
-        if held > probe.committed_metadata.max(log_start) && log_start < held {
+        // A fetched snapshot is durable before the node adopts its offset.
+        if held > ghost.metadata_committed_end() {
             verdict.fail(
                 "a snapshot of the metadata holds only what is committed",
                 format!(

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::{Checker, NodeChange, Seen, Verdict};
-use crate::ghost::Ghost;
+use crate::ghost::{Ghost, Voters};
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ pub(super) struct VoteOnce {
     /// Nodes whose process ended after their vote was last seen.
     unseen: BTreeSet<usize>,
     /// Leaders that have a majority only if some of those voted for them.
-    open: Vec<(NodeId, Epoch)>,
+    open: Vec<(NodeId, Epoch, Option<Voters>)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl Checker for VoteOnce {
         match seen {
             // What a start has not read yet is no vote.
             Seen::Probe { node, probe, .. }
-                if probe.quorum.voted_epoch > Epoch(0) && !ghost.is_beyond(*node) =>
+                if probe.quorum.voted_epoch > Epoch(0) && !ghost.is_quorum_exempt(*node) =>
             {
                 let now = Ballot {
                     epoch: probe.quorum.voted_epoch,
@@ -52,8 +52,8 @@ impl Checker for VoteOnce {
                     compare(*node, before, now, verdict);
                 }
                 if self.unseen.remove(node) {
-                    for (leader, epoch) in std::mem::take(&mut self.open) {
-                        self.count(ghost, leader, epoch, verdict);
+                    for (leader, epoch, voters) in std::mem::take(&mut self.open) {
+                        self.count(ghost, leader, epoch, voters, verdict);
                     }
                 }
                 let epoch = probe.quorum.epoch;
@@ -64,7 +64,13 @@ impl Checker for VoteOnce {
                 if let Some(leader) = leader
                     && self.led.insert(*node, epoch) != Some(epoch)
                 {
-                    self.count(ghost, leader, epoch, verdict);
+                    self.count(
+                        ghost,
+                        leader,
+                        epoch,
+                        ghost.reported_voters(*node).cloned(),
+                        verdict,
+                    );
                 }
             }
             Seen::Node {
@@ -85,22 +91,28 @@ impl Checker for VoteOnce {
 
 impl VoteOnce {
     /// Counts the durable votes that a new leader rests on. A voter that is in a later epoch by now tells nothing any more.
-    fn count(&mut self, ghost: &Ghost, leader: NodeId, epoch: Epoch, verdict: &mut Verdict<'_>) {
-        let voted = |node: &usize| {
-            self.nodes.get(node).is_some_and(|ballot| {
+    fn count(
+        &mut self,
+        ghost: &Ghost,
+        leader: NodeId,
+        epoch: Epoch,
+        voters: Option<Voters>,
+        verdict: &mut Verdict<'_>,
+    ) {
+        let voted = |node: usize| {
+            self.nodes.get(&node).is_some_and(|ballot| {
                 ballot.epoch > epoch || (ballot.epoch == epoch && ballot.voted == Some(leader))
             })
         };
-        let voters = self.nodes.keys().filter(|node| ghost.is_voter(**node));
-        let votes = voters.filter(|node| voted(node)).count();
-        let unseen = self.unseen.iter().filter(|node| ghost.is_voter(**node));
-        let unseen = unseen.filter(|node| !voted(node)).count();
-        if votes >= ghost.majority() || ghost.is_beyond_any() {
+        if ghost.is_elected_by(voters.as_ref(), epoch, voted) || ghost.is_beyond_any() {
             return;
         }
-        if votes + unseen >= ghost.majority() {
-            self.open.push((leader, epoch));
+        if ghost.is_elected_by(voters.as_ref(), epoch, |node| {
+            voted(node) || self.unseen.contains(&node)
+        }) {
+            self.open.push((leader, epoch, voters));
         } else {
+            let votes = self.nodes.keys().filter(|node| voted(**node)).count();
             verdict.fail(
                 "a leader of the quorum rests on durable votes of a majority",
                 format!("{} leads in epoch {} by {votes}", leader.0, epoch.0),

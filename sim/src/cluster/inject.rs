@@ -272,14 +272,17 @@ impl Cluster {
     }
 
     fn wipe(&mut self, node: usize, down_nanos: u64) -> Effect {
+        let ghost = self.jury.ghost();
+        let has_budget = self.plan.budget.is_some_and(|budget| !budget.beyond);
+        if has_budget && ghost.majority() > 1 && !ghost.has_quorum_without(node) {
+            return Effect::None;
+        }
         let effect = self.crash(node, down_nanos);
         let host = &mut self.hosts[node];
         host.device.wipe(host.seat.config.log_dirs);
         self.plan.lossy += 1;
         self.node_changed(node, NodeChange::Wiped);
-        // A voter that forgot its votes is refused, and stays out.
-        let is_refused = self.jury.ghost().is_left_behind(node);
-        self.hosts[node].is_left_behind |= is_refused;
+
         effect
     }
 

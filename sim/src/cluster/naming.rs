@@ -86,6 +86,7 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::IsrProposed { .. } => "isr-proposed",
         Event::IsrRefused { .. } => "isr-refused",
         Event::BecameController { .. } => "became-controller",
+        Event::VotersChanged { .. } => "voters-changed",
         Event::PartitionChanged { .. } => "partition-changed",
         Event::LeaderElectedUncleanly { .. } => "leader-elected-uncleanly",
         Event::HighWatermark { .. } => "high-watermark",

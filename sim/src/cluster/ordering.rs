@@ -5,7 +5,7 @@ use crate::{
     client::ClientInput,
     history::Place,
     order::Order,
-    plan::Audit,
+    plan::{Audit, Fault},
     random::Stream,
     workload::AuditPlan,
     workload::{Errand, Recreation, Target, TopicPlan},
@@ -42,12 +42,23 @@ impl Cluster {
     pub(crate) fn audit(&mut self, audit: Audit, place: usize, must_complete: bool) {
         if let Some((target, number, stream)) = self.employ(place) {
             let nodes = self.hosts.len();
-            let voters = self.hosts[0].seat.config.voters.len();
+            let ghost = self.jury.ghost_mut();
+            if audit == Audit::Voters {
+                ghost.expect_voter_removals();
+            }
+            let voters = (0..nodes).filter(|node| ghost.is_voter(*node)).count();
+            let has_fixed_voters = !ghost.starts_with_one_voter()
+                && !self
+                    .plan
+                    .faults
+                    .iter()
+                    .any(|fault| changes_voters(&fault.planned.what));
             let plan = AuditPlan {
                 audit,
                 number,
                 nodes,
                 voters,
+                has_fixed_voters,
                 target,
                 must_complete,
             };
@@ -77,5 +88,19 @@ impl Cluster {
             self.tell(client, ClientInput::Rest(for_ms));
         }
         Effect::Now
+    }
+}
+
+fn changes_voters(fault: &Fault) -> bool {
+    match fault {
+        Fault::Aimed { fault, .. } => changes_voters(fault),
+        _ => matches!(
+            fault,
+            Fault::Wipe { .. }
+                | Fault::Audit {
+                    audit: Audit::Voters,
+                    ..
+                }
+        ),
     }
 }

@@ -25,7 +25,7 @@ impl Cluster {
         }) else {
             return Effect::None;
         };
-        let is_enough = self.hosts.len() >= 3;
+        let is_enough = self.hosts.len() >= 3 && self.jury.ghost().has_quorum_without(node);
         if !is_enough || self.hosts.iter().any(|host| host.is_left_behind) {
             return Effect::None;
         }

@@ -81,10 +81,6 @@ impl Ghost {
         self.taken.contains_key(&node)
     }
 
-    pub(crate) fn is_wiped_voter(&self, node: usize) -> bool {
-        self.voters > 1 && self.is_voter(node) && self.is_beyond(node) && !self.has_lied(node)
-    }
-
     pub(crate) fn is_offline_on(&self, node: usize, place: Place) -> bool {
         self.known[place.0].offline.contains(&node)
     }
@@ -116,7 +112,7 @@ impl Ghost {
         self.voters / 2 + 1
     }
 
-    /// Returns whether a node is a voter of the controller quorum.
+    /// Returns whether a node is configured as a voter of the controller quorum.
     #[must_use]
     pub const fn is_voter(&self, node: usize) -> bool {
         node < self.voters

@@ -17,6 +17,7 @@ impl Ghost {
         disk: &Disk,
     ) {
         self.health.see_change(at, node, change, disk);
+        self.quorum.see_change(node, change, disk);
         if change.ends_process() {
             for place in self.places.all() {
                 let is_own = self.places.is_own(place, disk);
@@ -75,7 +76,7 @@ impl Ghost {
             NodeChange::Ready => {
                 self.unclean.remove(&node);
                 // A wiped broker has registered again, so it is in no ISR and every check applies to it.
-                if !self.is_voter(node) && !self.has_lied(node) {
+                if !self.is_quorum_exempt(node) {
                     self.beyond.remove(&node);
                 }
             }
@@ -125,9 +126,7 @@ impl Ghost {
     /// All that a disk had is gone; what is written later is not.
     fn wiped(&mut self, at: SimTime, node: usize) {
         self.beyond.insert(node);
-        if self.is_voter(node) && self.voters > 1 {
-            self.left_behind.insert(node);
-        }
+
         for known in &mut self.known {
             let copy = known.copies.copies().get(&node);
             let end = if known.promise.copies == 1 {

@@ -23,10 +23,10 @@ pub(crate) struct NodeHealth {
     started_at: SimTime,
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
-    pub(super) was_wiped: bool,
     /// Whether it was ever down or refused connections.
     pub(crate) has_refused: bool,
     pub(crate) resets: u32,
+    pub(crate) was_wiped: bool,
     pub(crate) down_since: Option<SimTime>,
     /// When the last process started, if it never became ready.
     pub(crate) starting_since: Option<SimTime>,

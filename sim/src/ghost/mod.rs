@@ -32,11 +32,13 @@ mod repair;
 mod replica_sets;
 mod setting;
 mod settings;
+mod voters;
 
 pub use copies::{Committed, Copy, InSync, SafeEnds, safe_ends};
 pub use eligible::Ruling;
 pub use excuse::Excuse;
 pub use promise::Promise;
+pub(crate) use voters::Voters;
 
 use known::Known;
 pub use known::UncleanElection;
@@ -121,12 +123,13 @@ pub struct Ghost {
     beyond: BTreeSet<usize>,
     /// Those whose disks lied.
     lied: BTreeSet<usize>,
-    /// Nodes that take no part to the end: by a standing fault, or as voters that lost their votes.
+    /// Nodes that take no part to the end: by a standing fault.
     left_behind: BTreeSet<usize>,
     /// Node ids, by place in the cluster.
     nodes: Vec<NodeId>,
     /// How many of the nodes, the first ones, are voters of the controller quorum.
     voters: usize,
+    quorum: voters::VoterHistory,
     /// What failed syncs took from the page cache under a process that still runs: each place and the lowest offset.
     taken: BTreeMap<usize, Vec<(Place, i64)>>,
     /// The end of the metadata log up to which anybody has heard it.
@@ -156,6 +159,7 @@ impl Ghost {
             left_behind: BTreeSet::new(),
             nodes: vec![NodeId(1)],
             voters: 1,
+            quorum: voters::VoterHistory::default(),
             taken: BTreeMap::new(),
             heard: 0,
             metadata: Metadata::default(),
@@ -334,7 +338,8 @@ impl Ghost {
         changes: &Probe,
         disk: &Disk,
     ) {
-        if !self.beyond.contains(&node) {
+        if !self.is_quorum_exempt(node) {
+            self.quorum.see_probe(node, probe, disk);
             self.hear_metadata(at, probe.committed_metadata, disk);
         }
         let read = &mut self.health.of_mut(node).metadata_end;
@@ -455,6 +460,7 @@ impl Ghost {
     fn event(&mut self, at: SimTime, node: usize, event: &Event) {
         self.see_replica_event(at, node, event);
         match event {
+            Event::VotersChanged { voters } => self.quorum.see_report(node, voters),
             Event::LogOpened { partition, end, .. } => {
                 if let Some(place) = self.places.place(partition) {
                     let known = &mut self.known[place.0];

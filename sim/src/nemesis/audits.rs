@@ -25,6 +25,7 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
             _ => {}
         }
     }
+    scenario = super::quorum::with_quorum_changes(scenario, seed);
     let mut audits = vec![Audit::Topics, Audit::Records, Audit::Retention];
     let expiry = [
         "producer.id.expiration.ms",

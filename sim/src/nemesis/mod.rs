@@ -25,6 +25,7 @@ mod cluster;
 mod compaction;
 mod flush_intervals;
 mod moves;
+mod quorum;
 mod recreation;
 mod transactions;
 

@@ -2,18 +2,20 @@
 
 mod applications;
 mod limits;
+mod quorum;
 mod transactions;
 
 use std::collections::BTreeMap;
 
 use seedlog_core::{
-    broker::{BrokerConfig, Listener, Voter},
+    broker::{BrokerConfig, Listener},
     ids::{NodeId, TopicName, TopicPartition},
     planted::PlantedSet,
     protocol::Listener as Kind,
 };
 
 use self::applications::Applications;
+pub(crate) use self::quorum::BOOTSTRAP_SERVERS;
 use crate::{
     budget::Budget,
     cluster::{Cluster, Surroundings},
@@ -409,20 +411,13 @@ impl Scenario {
     }
 
     pub(crate) fn seats(&self, release: &Release) -> Vec<(Seat, Release)> {
-        let voters: Vec<Voter> = (0..self.voters())
-            .map(|node| Voter {
-                node_id: node_id(node),
-                host: host_name(node),
-                port: CONTROLLER_PORT,
-            })
-            .collect();
         // A double is set up as its original, at an address of its own.
         let seat = |node, original, is_late| Seat {
             id: node_id(original),
             config: BrokerConfig {
                 node_id: node_id(original),
                 listeners: self.listeners(node, original < self.voters()),
-                voters: voters.clone(),
+                voters: self.voter_list(original),
                 rack: self.rack(original),
                 log_dirs: 1,
                 properties: self.properties_of(original),

@@ -316,6 +316,10 @@ fn other_event(event: &Event, names: &Names) -> Entry {
         Event::TransactionTimedOut { .. }
         | Event::TransactionalIdExpired { .. }
         | Event::TransactionRejected { .. } => Entry::new(Kind::Transaction, names.describe(event)),
+        Event::VotersChanged { voters } => {
+            let ids: Vec<i32> = voters.iter().map(|(id, _)| id.0).collect();
+            Entry::new(Kind::Leader, format!("uses the voter set {ids:?}")).on(METADATA)
+        }
         Event::QuorumWarning { message } => Entry::new(Kind::Log, message).on(METADATA),
         Event::Ready
         | Event::IsrProposed { .. }

@@ -32,16 +32,10 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
             "a broker is described with its own address",
         )?;
     }
-    let topics = vec![message!(quorum::TopicData {
-        topic_name: text("__cluster_metadata"),
-        partitions: vec![quorum::PartitionData::default()]
-    })];
-    let response = broker
-        .call(2, &message!(m::DescribeQuorumRequestData { topics }))
-        .await?;
-    succeeded(response.error_code)?;
-    let state = only(only(response.topics)?.partitions)?;
-    succeeded(state.error_code)?;
+    let state = describe_quorum(broker).await?;
+    if !auditor.plan.has_fixed_voters {
+        return features(broker).await;
+    }
     let mut voters: Vec<i32> = state
         .current_voters
         .iter()
@@ -71,6 +65,22 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         &state,
     )?;
     features(broker).await
+}
+
+pub(super) async fn describe_quorum(
+    broker: &Connection,
+) -> Step<m::describe_quorum_response::PartitionData> {
+    let topics = vec![message!(quorum::TopicData {
+        topic_name: text("__cluster_metadata"),
+        partitions: vec![quorum::PartitionData::default()]
+    })];
+    let response = broker
+        .call(2, &message!(m::DescribeQuorumRequestData { topics }))
+        .await?;
+    succeeded(response.error_code)?;
+    let state = only(only(response.topics)?.partitions)?;
+    succeeded(state.error_code)?;
+    Ok(state)
 }
 
 async fn features(broker: &Connection) -> Step {

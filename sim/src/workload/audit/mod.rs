@@ -17,6 +17,7 @@ mod script;
 mod sessions;
 mod topics;
 pub(super) mod transactions;
+mod voters;
 mod writes;
 
 use seedlog_core::protocol::KafkaString;
@@ -37,6 +38,8 @@ pub(crate) struct AuditPlan {
     pub(crate) number: usize,
     pub(crate) nodes: usize,
     pub(crate) voters: usize,
+    /// Nothing in the plan changes the voter set.
+    pub(crate) has_fixed_voters: bool,
     pub(crate) target: Target,
     /// The cluster is healthy, so running out of attempts is a failure.
     pub(crate) must_complete: bool,
@@ -114,6 +117,7 @@ impl Auditor {
             Audit::Decommission => moves::decommission(self).await,
             Audit::Rebalance => moves::rebalance(self).await,
             Audit::Topics => topics::run(self).await,
+            Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,
             Audit::Compaction | Audit::CoordinatorCompaction => compaction::run(self).await,
             Audit::Cluster => cluster::run(self).await,

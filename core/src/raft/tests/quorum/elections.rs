@@ -82,23 +82,6 @@ fn voter_with_an_emptied_disk_is_refused_by_name_and_gives_no_vote() {
 }
 
 #[test]
-fn node_that_is_said_to_lead_and_never_did_is_refused_by_name() {
-    let mut quorum = Quorum::founded(2, 3, 0);
-    quorum.run_until(3_000, Quorum::is_settled);
-    let leader = quorum.leader().unwrap();
-    quorum.end(leader, End::Kill);
-    quorum.at(leader).disk = Disk::default();
-    quorum.at(leader).key.directory = Uuid([99; 16]);
-    quorum.at(leader).cluster_id = None;
-    quorum.start(leader);
-    let is_refused = |quorum: &Quorum| quorum.live(leader).fatal.is_some();
-    assert!(quorum.run_until(20_000, is_refused));
-    assert_eq!(quorum.leader(), None, "nobody else leads yet");
-    let message = fatal(&quorum, leader);
-    assert!(message.contains("runs with this node.id"), "{message}");
-}
-
-#[test]
 fn founder_whose_first_entries_were_never_durable_starts_again() {
     for seed in 0..10 {
         let mut quorum = Quorum::new(seed, 3, 0);
@@ -132,21 +115,6 @@ fn founder_whose_first_entries_were_never_durable_starts_again() {
         quorum.check();
         assert!(quorum.live(slow).raft.probe().flushed_end > 0);
     }
-}
-
-#[test]
-fn voter_with_another_disk_is_refused_by_name() {
-    let mut quorum = Quorum::founded(3, 3, 0);
-    quorum.run_until(3_000, Quorum::is_settled);
-    let [replaced, _] = others(quorum.leader().unwrap());
-    quorum.end(replaced, End::Kill);
-    quorum.at(replaced).disk = Disk::default();
-    quorum.at(replaced).key.directory = Uuid([99; 16]);
-    quorum.at(replaced).cluster_id = None;
-    quorum.start(replaced);
-    quorum.run(5_000);
-    let message = fatal(&quorum, replaced);
-    assert!(message.contains("this is another disk"), "{message}");
 }
 
 #[test]

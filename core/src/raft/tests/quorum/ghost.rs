@@ -109,13 +109,15 @@ impl Ghost {
             if is_new {
                 self.check_leader(id, live);
             }
-            if probe.high_watermark > self.end {
-                let new = self.end + 1..=probe.high_watermark;
-                let held = live.batches.iter().filter(|(end, _)| new.contains(end));
-                self.batches.extend(held);
-                self.end = probe.high_watermark;
-                self.unchecked = Some((id, probe.epoch, self.end));
-            }
+        }
+        // A leader resigns in the step in which it commits its own removal.
+        let commits = probe.role == "Leader" || probe.role == "Resigned" && !live.raft.is_voter();
+        if commits && probe.high_watermark > self.end {
+            let new = self.end + 1..=probe.high_watermark;
+            let held = live.batches.iter().filter(|(end, _)| new.contains(end));
+            self.batches.extend(held);
+            self.end = probe.high_watermark;
+            self.unchecked = Some((id, probe.epoch, self.end));
         }
         let end = self.end;
         self.demand(probe.high_watermark <= end, "HWSound", || {
@@ -189,16 +191,24 @@ impl Ghost {
     }
 
     /// Looks at all disks after a leader has committed: a majority holds the entry durably, and it is of the leader's epoch.
-    pub(super) fn check_commit(&mut self, nodes: &[Node], voters: usize) {
+    pub(super) fn check_commit(&mut self, nodes: &[Node]) {
         let Some((leader, epoch, end)) = self.unchecked.take() else {
             return;
         };
-        let holders = nodes[..voters].iter().filter(|node| {
-            let (batches, snapshot) = node.durable_log();
-            snapshot >= end || batches.contains(&(epoch, end))
-        });
+        let live = nodes
+            .iter()
+            .find(|node| node.key.id == leader)
+            .and_then(|node| node.live.as_ref());
+        let voters = live.expect("the leader runs").raft.voters();
+        let holders = nodes
+            .iter()
+            .filter(|node| voters.contains(node.key))
+            .filter(|node| {
+                let (batches, snapshot) = node.durable_log();
+                snapshot >= end || batches.contains(&(epoch, end))
+            });
         let holders = holders.count();
-        self.demand(holders > voters / 2, "CommitRule", || {
+        self.demand(holders > voters.len() / 2, "CommitRule", || {
             format!("node {leader} commits {end} in epoch {epoch}, durable on {holders} disks")
         });
     }

@@ -3,6 +3,7 @@
 
 mod elections;
 mod ghost;
+mod membership;
 #[cfg(feature = "planted-bugs")]
 mod mutants;
 mod node;
@@ -58,7 +59,6 @@ enum End {
 #[derive(Debug)]
 struct Quorum {
     nodes: Vec<Node>,
-    voters: usize,
     net: Net,
     messages: BTreeMap<(u64, u64), Message>,
     sent: u64,
@@ -90,7 +90,6 @@ impl Quorum {
             .collect();
         Self {
             nodes,
-            voters,
             net: Net {
                 lose: 0,
                 repeat: 0,
@@ -208,7 +207,7 @@ impl Quorum {
             self.post(Message::Reply(key.id, asked.from, asked.call, Ok(reply)));
         }
         self.ghost.on_step(&mut self.nodes[id - 1]);
-        self.ghost.check_commit(&self.nodes, self.voters);
+        self.ghost.check_commit(&self.nodes);
     }
 
     fn post(&mut self, message: Message) {
