@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 
-use super::codec::{CodecError, Compression, compress};
+use super::codec::{CodecError, Compression, compress_in_slices};
 use super::header::{
     ATTRIBUTES_AT, Attributes, BASE_SEQUENCE_AT, BASE_TIMESTAMP_AT, COUNT_AT, CRC_AT, HEADER_SIZE,
     LAST_OFFSET_DELTA_AT, LEADER_EPOCH_AT, LENGTH_AT, LOG_OVERHEAD, MAGIC_AT, MAGIC_V2,
     MAX_TIMESTAMP_AT, NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE,
     NO_TIMESTAMP, PRODUCER_EPOCH_AT, PRODUCER_ID_AT, TimestampType,
 };
+use super::pace::finish;
 use super::record::{RecordHeader, write_record};
 use super::stored::Batch;
 use super::varint;
@@ -176,6 +177,17 @@ impl BatchBuilder {
         offset_delta: i32,
         record: &NewRecord<'_>,
     ) -> Result<(), BuildError> {
+        let headers = (record.headers.len(), record.headers.iter().copied());
+        self.append_with(offset_delta, record, headers)
+    }
+
+    /// Takes the headers as a count and an iterator: a slice of them can be 16 times their encoded size.
+    pub(super) fn append_with<'h>(
+        &mut self,
+        offset_delta: i32,
+        record: &NewRecord<'_>,
+        headers: (usize, impl Iterator<Item = RecordHeader<'h>>),
+    ) -> Result<(), BuildError> {
         if offset_delta < self.next_delta {
             return Err(BuildError::OffsetOrder { offset_delta });
         }
@@ -192,7 +204,7 @@ impl BatchBuilder {
             record.timestamp.wrapping_sub(base_timestamp),
             record.key,
             record.value,
-            record.headers,
+            headers,
         )
         .ok_or(BuildError::TooLarge)?;
         self.base_timestamp = base_timestamp;
@@ -231,12 +243,16 @@ impl BatchBuilder {
 
     /// Builds the batch as two pieces.
     pub fn build_batch(&self) -> Result<Batch, BuildError> {
+        finish(self.build_in_slices())
+    }
+
+    pub(super) async fn build_in_slices(&self) -> Result<Batch, BuildError> {
         if self.count == 0 {
             return Err(BuildError::Empty);
         }
         let body = match self.compression {
             Compression::None => Bytes::copy_from_slice(&self.records),
-            other => Bytes::from(compress(other, &self.records)?),
+            other => Bytes::from(compress_in_slices(other, &self.records).await?),
         };
         let head = self.head(&body)?;
         Ok(Batch::from_parts(head, body))

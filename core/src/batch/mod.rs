@@ -47,8 +47,10 @@ pub mod control;
 mod crc;
 mod error;
 mod header;
+mod large;
 mod lookup;
 mod marker;
+mod pace;
 mod recompress;
 mod record;
 mod retain;
@@ -72,6 +74,7 @@ pub use header::{
     NO_LEADER_EPOCH, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, TimestampType,
     increment_sequence,
 };
+pub(crate) use large::LargeBatch;
 pub use lookup::{TimestampOffset, first_at_or_after, max_timestamp};
 pub(crate) use marker::Marker;
 pub use recompress::{RecompressError, recompress};

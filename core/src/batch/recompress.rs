@@ -3,6 +3,7 @@
 use super::builder::{BatchBuilder, BuildError, NewRecord, ProducerState};
 use super::codec::Compression;
 use super::header::{BatchHeader, TimestampType};
+use super::pace::{Pace, finish, pause};
 use super::record::{OpenError, RecordFault, Records};
 use super::stored::Batch;
 
@@ -51,7 +52,7 @@ pub fn recompress(
         return Ok(batch.clone());
     }
     let records = Records::from_parts(header, batch.body(), bytes_max)?;
-    rebuild(batch, &records, to, append_time)
+    finish(rebuild(batch, &records, to, append_time))
 }
 
 /// Tells whether a batch may stay as it is in a topic with this codec.
@@ -62,7 +63,7 @@ pub(super) fn keeps_codec(header: BatchHeader<'_>, to: Compression) -> bool {
 }
 
 /// Writes all records of a batch again, with the broker's time if one is given.
-pub(super) fn rebuild(
+pub(super) async fn rebuild(
     batch: &Batch,
     records: &Records<'_>,
     to: Compression,
@@ -84,16 +85,15 @@ pub(super) fn rebuild(
         builder = builder.log_append_time(now_ms);
     }
     let has_no_gaps = i64::from(header.last_offset_delta()) + 1 == i64::from(header.count());
-    let mut headers = Vec::new();
+    let mut pace = Pace::default();
     for (index, record) in (0..).zip(records) {
         let record = record.map_err(|fault| RecompressError::Record { index, fault })?;
-        headers.clear();
-        headers.extend(record.headers);
+        let start = builder.size();
         let new = NewRecord {
             timestamp: record.timestamp,
             key: record.key,
             value: record.value,
-            headers: &headers,
+            headers: &[],
         };
         let delta = if has_no_gaps {
             index
@@ -102,14 +102,18 @@ pub(super) fn rebuild(
                 .map_err(|error| RecompressError::Build { index, error })?
         };
         builder
-            .append_at(delta, &new)
+            .append_with(delta, &new, (record.headers.len(), record.headers))
             .map_err(|error| RecompressError::Build { index, error })?;
+        if pace.is_due(builder.size() - start + 4 * record.work()) {
+            pause().await;
+        }
     }
     let index = header.count();
+    let failed = |error| RecompressError::Build { index, error };
     builder
         .extend_to(header.last_offset_delta())
-        .and_then(|()| builder.build_batch())
-        .map_err(|error| RecompressError::Build { index, error })
+        .map_err(failed)?;
+    builder.build_in_slices().await.map_err(failed)
 }
 
 fn delta_of(header: BatchHeader<'_>, offset: i64) -> Result<i32, BuildError> {

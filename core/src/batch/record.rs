@@ -225,6 +225,13 @@ pub struct Record<'a> {
     pub headers: Headers<'a>,
 }
 
+impl Record<'_> {
+    /// Estimates the cost of parsing it, in bytes decompressed.
+    pub(super) const fn work(&self) -> usize {
+        16 + 4 * self.headers.len()
+    }
+}
+
 /// The headers of one record, already checked, decoded when walked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Headers<'a> {
@@ -307,13 +314,13 @@ fn take_field<'a>(
 }
 
 /// Appends one record to an unpacked records section.
-pub(super) fn write_record(
+pub(super) fn write_record<'h>(
     out: &mut Vec<u8>,
     offset_delta: i32,
     timestamp_delta: i64,
     key: Option<&[u8]>,
     value: Option<&[u8]>,
-    headers: &[RecordHeader<'_>],
+    (count, headers): (usize, impl Iterator<Item = RecordHeader<'h>>),
 ) -> Option<()> {
     let mut body =
         Vec::with_capacity(key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + 32);
@@ -322,7 +329,7 @@ pub(super) fn write_record(
     varint::write_i32(&mut body, offset_delta);
     write_field(&mut body, key)?;
     write_field(&mut body, value)?;
-    varint::write_i32(&mut body, i32::try_from(headers.len()).ok()?);
+    varint::write_i32(&mut body, i32::try_from(count).ok()?);
     for header in headers {
         write_field(&mut body, Some(header.key))?;
         write_field(&mut body, header.value)?;

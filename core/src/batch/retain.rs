@@ -3,8 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Attributes, Batch, BatchHeader, Compression, CompressionType, NO_TIMESTAMP, Record,
-    RecordHeader, compress,
+    Attributes, Batch, BatchHeader, Compression, CompressionType, NO_TIMESTAMP, Record, compress,
     header::{ATTRIBUTES_AT, BASE_TIMESTAMP_AT, COUNT_AT, MAX_TIMESTAMP_AT, PRODUCER_ID_AT},
     record::write_record,
 };
@@ -22,7 +21,6 @@ impl Batch {
         let mut body: Vec<u8> = Vec::new();
         let mut count: i32 = 0;
         for record in records {
-            let headers: Vec<RecordHeader<'_>> = record.headers.collect();
             let offset_delta = i32::try_from(record.offset - header.base_offset()).ok()?;
             let time_delta = record
                 .timestamp
@@ -33,7 +31,7 @@ impl Batch {
                 time_delta,
                 record.key,
                 record.value,
-                &headers,
+                (record.headers.len(), record.headers),
             )?;
             max_timestamp = max_timestamp.max(record.timestamp);
             count += 1;

@@ -5,12 +5,13 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::builder::BuildError;
-use super::codec::{CodecError, Compression, Decompressor, Framing, compress};
+use super::codec::{CodecError, Compression, Decompressor, Framing, compress_in_slices};
 use super::error::{BatchError, REJECTED_RECORDS_MAX, RejectReason, RejectedRecord};
 use super::header::{
     ATTRIBUTES_AT, Attributes, BatchHeader, CompressionType, HeaderFault, LENGTH_AT, LOG_OVERHEAD,
     MAGIC_AT, MAGIC_V2, NO_TIMESTAMP, TimestampType,
 };
+use super::pace::{COMPRESSION_COST, Pace, finish, pause};
 use super::recompress::{RecompressError, keeps_codec, rebuild};
 use super::record::{OpenError, Record, Records};
 use super::scan::checksum;
@@ -39,6 +40,15 @@ pub struct ProduceRules {
     pub deep_check: bool,
     /// Largest unpacked size of a batch that must be unpacked.
     pub unpacked_bytes_max: usize,
+}
+
+impl ProduceRules {
+    /// Returns the limit for a batch whose request has already decompressed some bytes.
+    pub(super) fn decompression_limit(&self, decompressed: usize) -> usize {
+        let budget = self.unpacked_bytes_max.saturating_mul(2);
+        self.unpacked_bytes_max
+            .min(budget.saturating_sub(decompressed))
+    }
 }
 
 impl Default for ProduceRules {
@@ -84,11 +94,18 @@ pub struct Validator {
 }
 
 impl Validator {
-    /// The approximate cost of compressing a byte, relative to decompressing it.
-    const COMPRESSION_COST: usize = 8;
-
     /// Does the same as [`validate_produce`], reusing this validator's buffers.
     pub fn validate(
+        &mut self,
+        records: Option<&Bytes>,
+        rules: &ProduceRules,
+        now_ms: i64,
+        decompressed: &mut usize,
+    ) -> Result<Batch, BatchError> {
+        finish(self.run(records, rules, now_ms, decompressed))
+    }
+
+    pub(super) async fn run(
         &mut self,
         records: Option<&Bytes>,
         rules: &ProduceRules,
@@ -98,9 +115,13 @@ impl Validator {
         let bytes = only_batch(records.ok_or(BatchError::NoBatch)?, rules)?;
         let codec = check_header(check_envelope(&bytes, rules)?)?;
         let batch = Batch::split(&bytes).ok_or(BatchError::NoBatch)?;
-        let result = self
-            .decompress(&batch, codec, rules, decompressed)
-            .and_then(|framing| self.check_records(batch, codec, framing, rules, now_ms));
+        let result = match self.decompress(&batch, codec, rules, decompressed).await {
+            Ok(framing) => {
+                self.check_records(batch, codec, framing, rules, now_ms)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
         self.decompressor.shrink();
         let batch = result?;
         check_size(batch.size(), rules.max_message_bytes)?;
@@ -119,7 +140,7 @@ impl Validator {
     }
 
     /// Decompresses within the remaining budget of the request, and charges it.
-    fn decompress(
+    async fn decompress(
         &mut self,
         batch: &Batch,
         codec: CompressionType,
@@ -130,13 +151,11 @@ impl Validator {
             return Ok(Framing::Standard);
         }
         let budget = rules.unpacked_bytes_max.saturating_mul(2);
-        let limit = rules
-            .unpacked_bytes_max
-            .min(budget.saturating_sub(*decompressed));
+        let limit = rules.decompression_limit(*decompressed);
         if limit == 0 {
             return Err(CodecError::OutputLimit { limit: budget }.into());
         }
-        let result = self.decompressor.run(codec, batch.body(), limit);
+        let result = self.decompressor.run(codec, batch.body(), limit).await;
         let size = match result {
             Err(CodecError::OutputLimit { .. }) => limit,
             _ => self.decompressor.output().len(),
@@ -150,7 +169,7 @@ impl Validator {
     }
 
     /// Checks every record and returns the batch in the form in which it is stored.
-    fn check_records(
+    async fn check_records(
         &mut self,
         mut batch: Batch,
         codec: CompressionType,
@@ -163,20 +182,20 @@ impl Validator {
             _ => self.decompressor.output(),
         };
         let records = Records::decompressed(batch.header(), Cow::Borrowed(data));
-        let walked = walk(batch.header(), &records, rules, now_ms)?;
+        let walked = walk(batch.header(), &records, rules, now_ms).await?;
         let append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
         let target = rules.compression.unwrap_or_else(|| Compression::of(codec));
-        let rewrite_cost = data.len().saturating_mul(Self::COMPRESSION_COST);
+        let rewrite_cost = data.len().saturating_mul(COMPRESSION_COST);
         if target.codec() != codec || walked.is_irregular {
             self.work = self.work.saturating_add(rewrite_cost);
-            return Ok(rebuild(&batch, &records, target, append_time)?);
+            return Ok(rebuild(&batch, &records, target, append_time).await?);
         }
         let body = match framing {
             Framing::Standard => None,
             Framing::Padded { len } => Some(batch.body().slice(..len)),
             Framing::Irregular | Framing::Unsupported => {
                 self.work = self.work.saturating_add(rewrite_cost);
-                Some(compress(target, data)?.into())
+                Some(compress_in_slices(target, data).await?.into())
             }
         };
         if let Some(body) = body {
@@ -198,7 +217,7 @@ pub fn deep_check(batch: &Batch, rules: &ProduceRules, now_ms: i64) -> Result<i6
         ..*rules
     };
     let records = Records::from_parts(batch.header(), batch.body(), rules.unpacked_bytes_max)?;
-    Ok(walk(batch.header(), &records, &rules, now_ms)?.max_timestamp)
+    Ok(finish(walk(batch.header(), &records, &rules, now_ms))?.max_timestamp)
 }
 
 /// Finds the single batch, with Kafka's view of where batches end.
@@ -318,7 +337,7 @@ struct Walked {
     is_irregular: bool,
 }
 
-fn walk(
+async fn walk(
     header: BatchHeader<'_>,
     records: &Records<'_>,
     rules: &ProduceRules,
@@ -333,6 +352,7 @@ fn walk(
     let mut records = records.iter();
     let mut max_timestamp = NO_TIMESTAMP;
     let mut errors = Vec::new();
+    let mut pace = Pace::default();
     for (index, record) in (0..).zip(&mut records) {
         let record = record.map_err(|fault| BatchError::Malformed { index, fault })?;
         max_timestamp = max_timestamp.max(record.timestamp);
@@ -351,6 +371,10 @@ fn walk(
             if errors.len() == REJECTED_RECORDS_MAX {
                 break;
             }
+        }
+        let work = record.work();
+        if pace.is_due(work) {
+            pause().await;
         }
     }
     if errors.is_empty() {

@@ -148,3 +148,47 @@ fn searches_by_timestamp_are_spread_over_turns() {
             .eq([0; 9])
     );
 }
+
+#[test]
+fn one_large_batch_takes_many_turns_and_is_stored_whole() {
+    use crate::batch::{CompressionType, Records};
+    let mut host = host(&["plain"]);
+    let value = vec![7; 1 << 20];
+    for (from, to) in [(1, "zstd"), (2, "producer"), (3, "gzip"), (4, "lz4")] {
+        host.create_with(to, &[("compression.type", to)]);
+        let mut builder =
+            BatchBuilder::new(Compression::of(CompressionType::from_id(from).unwrap()));
+        for _ in 0..8 {
+            builder
+                .append(&NewRecord {
+                    value: Some(&value),
+                    ..NewRecord::default()
+                })
+                .unwrap();
+        }
+        let mut request = produce_request(to, -1, &[""]);
+        request.topic_data[0].partition_data[0].records = Some(builder.build().unwrap());
+        for connection in [FIRST, SECOND] {
+            assert!(host.ask_on(connection, 9, &request).is_none());
+        }
+        assert!(
+            host.ask_on(SECOND, 9, &produce_request(to, -1, &["x"]))
+                .is_none()
+        );
+        for _ in 0..6 {
+            host.handle(Input::Timeout);
+            assert_eq!(host.produce("plain", -1, &["x"]).0, 0);
+            assert_eq!(host.end_offset(to), 0);
+        }
+        host.wait(0);
+        assert_eq!(offsets(&mut host), [0, 8, 16]);
+        let stored = host.fetch(to, 8).unwrap();
+        let records = Records::open(&stored, usize::MAX).unwrap();
+        assert!(
+            records
+                .iter()
+                .map(|record| record.unwrap().value)
+                .eq([Some(&value[..]); 8])
+        );
+    }
+}

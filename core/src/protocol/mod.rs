@@ -42,7 +42,9 @@ mod questions;
 mod reader;
 mod request;
 mod response;
-mod schema;
+// Not a stable interface: tests generate requests from it.
+#[doc(hidden)]
+pub mod schema;
 mod schemas;
 mod sink;
 mod table;

@@ -84,7 +84,6 @@ macro_rules! bodies {
             }
         }
 
-        #[cfg(test)]
         pub(super) const SCHEMAS: &[(ApiKey, super::schema::Schema)] = &[$((ApiKey::$name, schemas::$module::$schema),)*];
     };
 }

@@ -16,21 +16,29 @@ pub(crate) struct Schema {
     pub(super) fields: &'static [Field],
 }
 
+/// Returns the fields of a request; `None` for Produce and Fetch, which have their own decoders.
+pub fn request_fields(api: super::ApiKey) -> Option<&'static [Field]> {
+    let (_, schema) = super::request::SCHEMAS
+        .iter()
+        .find(|(known, _)| *known == api)?;
+    Some(schema.fields)
+}
+
 /// One field, in wire order.
 #[derive(Debug)]
-pub(super) struct Field {
-    pub(super) name: &'static str,
-    pub(super) kind: Kind,
+pub struct Field {
+    pub name: &'static str,
+    pub kind: Kind,
     pub(super) from: i16,
     pub(super) until: i16,
     pub(super) nullable_from: i16,
     /// The tag of a field that stands at the struct's end, and only where it has anything to say.
-    pub(super) tag: Option<u32>,
+    pub tag: Option<u32>,
 }
 
 /// The type of a field.
 #[derive(Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     Int8,
     Int16,
     Int32,
@@ -53,7 +61,7 @@ pub(super) enum Kind {
 }
 
 /// A field of all versions that is never null.
-pub(super) const fn field(name: &'static str, kind: Kind) -> Field {
+pub const fn field(name: &'static str, kind: Kind) -> Field {
     Field {
         name,
         kind,
@@ -65,7 +73,7 @@ pub(super) const fn field(name: &'static str, kind: Kind) -> Field {
 }
 
 /// An array of structs that the wire crate keeps as `T`.
-pub(super) const fn structs<T>(name: &'static str, fields: &'static [Field]) -> Field {
+pub const fn structs<T>(name: &'static str, fields: &'static [Field]) -> Field {
     field(
         name,
         Kind::Structs {
@@ -77,36 +85,36 @@ pub(super) const fn structs<T>(name: &'static str, fields: &'static [Field]) -> 
 
 impl Field {
     /// Limits the field to `version` and later.
-    pub(super) const fn from(mut self, version: i16) -> Self {
+    pub const fn from(mut self, version: i16) -> Self {
         self.from = version;
         self
     }
 
     /// Limits the field to `version` and earlier.
-    pub(super) const fn until(mut self, version: i16) -> Self {
+    pub const fn until(mut self, version: i16) -> Self {
         self.until = version;
         self
     }
 
     /// Allows null in `version` and later.
-    pub(super) const fn nullable_from(mut self, version: i16) -> Self {
+    pub const fn nullable_from(mut self, version: i16) -> Self {
         self.nullable_from = version;
         self
     }
 
     /// Moves the field to the tagged ones.
-    pub(super) const fn tagged(mut self, tag: u32) -> Self {
+    pub const fn tagged(mut self, tag: u32) -> Self {
         self.tag = Some(tag);
         self
     }
 
     /// Says whether `version` has the field.
-    pub(super) const fn is_in(&self, version: i16) -> bool {
+    pub const fn is_in(&self, version: i16) -> bool {
         self.from <= version && version <= self.until
     }
 
     /// Says whether `version` allows null.
-    pub(super) const fn is_nullable_in(&self, version: i16) -> bool {
+    pub const fn is_nullable_in(&self, version: i16) -> bool {
         version >= self.nullable_from
     }
 }

@@ -1,11 +1,17 @@
 //! gzip, as the Java client and librdkafka write it.
 
-use std::{io::Cursor, mem};
+use std::{
+    io::{Cursor, Write},
+    mem,
+};
 
-use flate2::bufread::{GzDecoder, GzEncoder};
+use flate2::{bufread::GzDecoder, write::GzEncoder};
 
 use super::{CodecError, Compression, Framing, read_bounded};
-use crate::batch::header::CompressionType;
+use crate::batch::{
+    header::CompressionType,
+    pace::{COMPRESSION_COST, Pace, SLICE, pause},
+};
 
 const CODEC: CompressionType = CompressionType::Gzip;
 
@@ -14,20 +20,23 @@ const MEMBER_START: [u8; 3] = [0x1f, 0x8b, 8];
 
 pub(super) type Decoder<T> = GzDecoder<Cursor<T>>;
 
-pub(super) fn compress(input: &[u8], level: i32) -> Result<Vec<u8>, CodecError> {
+pub(super) async fn compress(input: &[u8], level: i32) -> Result<Vec<u8>, CodecError> {
     let level = match u32::try_from(level) {
         Ok(level @ 1..=9) => flate2::Compression::new(level),
         _ if level == Compression::GZIP_DEFAULT_LEVEL => flate2::Compression::default(),
         _ => return Err(CodecError::Compress { codec: CODEC }),
     };
-    let mut out = Vec::with_capacity(input.len() / 2 + 64);
-    std::io::Read::read_to_end(&mut GzEncoder::new(input, level), &mut out)
-        .map_err(|_| CodecError::Compress { codec: CODEC })?;
-    Ok(out)
+    let failed = |_| CodecError::Compress { codec: CODEC };
+    let mut encoder = GzEncoder::new(Vec::new(), level);
+    for chunk in input.chunks(SLICE / COMPRESSION_COST) {
+        encoder.write_all(chunk).map_err(failed)?;
+        pause().await;
+    }
+    encoder.finish().map_err(failed)
 }
 
 /// Reads concatenated members and ignores other trailing bytes, as Java's reader does.
-pub(super) fn decompress<T: AsRef<[u8]> + Default>(
+pub(super) async fn decompress<T: AsRef<[u8]> + Default>(
     decoder: &mut Option<Decoder<T>>,
     input: T,
     limit: usize,
@@ -36,9 +45,11 @@ pub(super) fn decompress<T: AsRef<[u8]> + Default>(
     let decoder = decoder.get_or_insert_with(|| GzDecoder::new(Cursor::default()));
     let mut input = Cursor::new(input);
     let mut irregular = None;
+    let mut pace = Pace::default();
     loop {
+        let start = out.len();
         decoder.reset(input);
-        let result = read_bounded(&mut *decoder, CODEC, limit, out);
+        let result = read_bounded(&mut *decoder, CODEC, limit, out).await;
         // Taken back on errors too: the decoder must not keep the request's buffer alive.
         input = mem::take(decoder.get_mut());
         result?;
@@ -48,5 +59,8 @@ pub(super) fn decompress<T: AsRef<[u8]> + Default>(
             return Ok(irregular.unwrap_or_else(|| Framing::ending_at(len, bytes.len())));
         }
         irregular = Some(Framing::Irregular);
+        if pace.is_due(out.len() - start) {
+            pause().await;
+        }
     }
 }

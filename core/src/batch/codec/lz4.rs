@@ -10,7 +10,10 @@ use lz4_flex::block::{
 use twox_hash::XxHash32;
 
 use super::{CodecError, Framing};
-use crate::batch::header::CompressionType;
+use crate::batch::{
+    header::CompressionType,
+    pace::{Pace, pause},
+};
 
 const CODEC: CompressionType = CompressionType::Lz4;
 const CORRUPT: CodecError = CodecError::Corrupt { codec: CODEC };
@@ -27,14 +30,19 @@ const WINDOW: usize = 64 * 1024;
 const STORED: u32 = 0x8000_0000;
 const END_MARK: u32 = 0;
 
-pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
+pub(super) async fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
     let mut out = Vec::with_capacity(input.len() / 2 + 64);
     out.extend_from_slice(&MAGIC);
     let descriptor = [FLAGS, BLOCK_DESCRIPTOR];
     out.extend_from_slice(&descriptor);
     out.push(header_checksum(&descriptor));
     let mut scratch = vec![0; get_maximum_output_size(BLOCK_SIZE.min(input.len()))];
+    let mut pace = Pace::default();
     for block in input.chunks(BLOCK_SIZE) {
+        if pace.is_due(block.len()) {
+            pause().await;
+        }
+
         let size = compress_into(block, &mut scratch)
             .map_err(|_| CodecError::Compress { codec: CODEC })?;
         let (data, flag) = if size < block.len() {
@@ -53,13 +61,14 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
 
 /// Reads one frame up to its end mark and ignores what follows, as Kafka does. Linked blocks are
 /// decoded, because older logs may hold them, but reported as unsupported.
-pub(super) fn decompress(
+pub(super) async fn decompress(
     scratch: &mut Vec<u8>,
     input: &[u8],
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<Framing, CodecError> {
     let (frame, mut rest) = FrameHeader::read(input).ok_or(CORRUPT)?;
+    let mut pace = Pace::default();
     loop {
         let word = take_u32(&mut rest).ok_or(CORRUPT)?;
         if word == END_MARK {
@@ -87,6 +96,9 @@ pub(super) fn decompress(
                 return Err(CodecError::OutputLimit { limit });
             }
             out.extend_from_slice(&scratch[..unpacked]);
+            if pace.is_due(unpacked) {
+                pause().await;
+            }
         }
     }
 }

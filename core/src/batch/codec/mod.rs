@@ -12,7 +12,10 @@ use std::{fmt, io::Read};
 
 use bytes::Bytes;
 
-use super::header::CompressionType;
+use super::{
+    header::CompressionType,
+    pace::{SLICE, finish, pause},
+};
 
 /// Why records could not be packed or unpacked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -103,12 +106,19 @@ impl Compression {
 
 /// Packs `input`.
 pub fn compress(with: Compression, input: &[u8]) -> Result<Vec<u8>, CodecError> {
+    finish(compress_in_slices(with, input))
+}
+
+pub(super) async fn compress_in_slices(
+    with: Compression,
+    input: &[u8],
+) -> Result<Vec<u8>, CodecError> {
     match with {
         Compression::None => Ok(input.to_vec()),
-        Compression::Gzip { level } => gzip::compress(input, level),
-        Compression::Snappy => snappy::compress(input),
-        Compression::Lz4 { .. } => lz4::compress(input),
-        Compression::Zstd { level } => zstandard::compress(input, level),
+        Compression::Gzip { level } => gzip::compress(input, level).await,
+        Compression::Snappy => snappy::compress(input).await,
+        Compression::Lz4 { .. } => lz4::compress(input).await,
+        Compression::Zstd { level } => zstandard::compress(input, level).await,
     }
 }
 
@@ -123,10 +133,10 @@ pub fn decompress(
     let mut out = Vec::new();
     match codec {
         CompressionType::None => copy_bounded(input, limit, &mut out),
-        CompressionType::Gzip => gzip::decompress(&mut None, input, limit, &mut out),
-        CompressionType::Snappy => snappy::decompress(input, limit, &mut out),
-        CompressionType::Lz4 => lz4::decompress(&mut Vec::new(), input, limit, &mut out),
-        CompressionType::Zstd => zstandard::decompress(&mut None, input, limit, &mut out),
+        CompressionType::Gzip => finish(gzip::decompress(&mut None, input, limit, &mut out)),
+        CompressionType::Snappy => finish(snappy::decompress(input, limit, &mut out)),
+        CompressionType::Lz4 => finish(lz4::decompress(&mut Vec::new(), input, limit, &mut out)),
+        CompressionType::Zstd => finish(zstandard::decompress(&mut None, input, limit, &mut out)),
     }?;
     Ok(out)
 }
@@ -168,7 +178,7 @@ impl Decompressor {
     const RETAINED_BYTES_MAX: usize = 4 << 20;
 
     /// Decompresses `input` into [`Self::output`], up to `limit` bytes.
-    pub(super) fn run(
+    pub(super) async fn run(
         &mut self,
         codec: CompressionType,
         input: &Bytes,
@@ -178,10 +188,12 @@ impl Decompressor {
         out.clear();
         match codec {
             CompressionType::None => copy_bounded(input, limit, out),
-            CompressionType::Gzip => gzip::decompress(&mut self.gzip, input.clone(), limit, out),
-            CompressionType::Snappy => snappy::decompress(input, limit, out),
-            CompressionType::Lz4 => lz4::decompress(&mut self.lz4_block, input, limit, out),
-            CompressionType::Zstd => zstandard::decompress(&mut self.zstd, input, limit, out),
+            CompressionType::Gzip => {
+                gzip::decompress(&mut self.gzip, input.clone(), limit, out).await
+            }
+            CompressionType::Snappy => snappy::decompress(input, limit, out).await,
+            CompressionType::Lz4 => lz4::decompress(&mut self.lz4_block, input, limit, out).await,
+            CompressionType::Zstd => zstandard::decompress(&mut self.zstd, input, limit, out).await,
         }
     }
 
@@ -213,21 +225,27 @@ fn copy_bounded(input: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<Framing
 }
 
 /// Appends a decoder's output to `out`, stopping one byte past the limit.
-fn read_bounded(
-    reader: impl Read,
+async fn read_bounded(
+    mut reader: impl Read,
     codec: CompressionType,
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), CodecError> {
-    let room = u64::try_from(limit - out.len()).unwrap_or(u64::MAX);
-    reader
-        .take(room.saturating_add(1))
-        .read_to_end(out)
-        .map_err(|_| CodecError::Corrupt { codec })?;
-    if out.len() > limit {
-        return Err(CodecError::OutputLimit { limit });
+    loop {
+        let wanted = (limit - out.len()).min(SLICE) + 1;
+        let read = reader
+            .by_ref()
+            .take(wanted as u64)
+            .read_to_end(out)
+            .map_err(|_| CodecError::Corrupt { codec })?;
+        if out.len() > limit {
+            return Err(CodecError::OutputLimit { limit });
+        }
+        if read < wanted {
+            return Ok(());
+        }
+        pause().await;
     }
-    Ok(())
 }
 
 #[cfg(test)]

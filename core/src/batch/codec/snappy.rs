@@ -5,7 +5,10 @@
 //! without framing; readers accept both.
 
 use super::{CodecError, Framing};
-use crate::batch::header::CompressionType;
+use crate::batch::{
+    header::CompressionType,
+    pace::{Pace, pause},
+};
 
 const CODEC: CompressionType = CompressionType::Snappy;
 const CORRUPT: CodecError = CodecError::Corrupt { codec: CODEC };
@@ -20,13 +23,18 @@ const BLOCK_SIZE: usize = 32 * 1024;
 /// No snappy block can grow more than this: a copy of 64 bytes takes three.
 const GROWTH_MAX: usize = 22;
 
-pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
+pub(super) async fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
     let mut encoder = snap::raw::Encoder::new();
     let mut scratch = vec![0; snap::raw::max_compress_len(BLOCK_SIZE.min(input.len()))];
     let mut out = Vec::with_capacity(input.len() / 2 + 64);
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&VERSIONS);
+    let mut pace = Pace::default();
     for block in input.chunks(BLOCK_SIZE) {
+        if pace.is_due(block.len()) {
+            pause().await;
+        }
+
         let size = encoder.compress(block, &mut scratch).map_err(|_| REFUSED)?;
         let length = i32::try_from(size).map_err(|_| REFUSED)?;
         out.extend_from_slice(&length.to_be_bytes());
@@ -35,7 +43,7 @@ pub(super) fn compress(input: &[u8]) -> Result<Vec<u8>, CodecError> {
     Ok(out)
 }
 
-pub(super) fn decompress(
+pub(super) async fn decompress(
     input: &[u8],
     limit: usize,
     out: &mut Vec<u8>,
@@ -45,6 +53,7 @@ pub(super) fn decompress(
         return Ok(Framing::Standard);
     };
     let mut is_standard = input[MAGIC.len()..].starts_with(&VERSIONS);
+    let mut pace = Pace::default();
     while !rest.is_empty() {
         // Streams may be glued together: where a length should stand, another header may.
         if let Some(next) = strip_framing(rest) {
@@ -55,7 +64,12 @@ pub(super) fn decompress(
         let (length, after) = rest.split_first_chunk::<4>().ok_or(CORRUPT)?;
         let length = usize::try_from(i32::from_be_bytes(*length)).map_err(|_| CORRUPT)?;
         let (packed, after) = after.split_at_checked(length).ok_or(CORRUPT)?;
+        let start = out.len();
         block(packed, limit, out)?;
+        if pace.is_due(out.len() - start) {
+            pause().await;
+        }
+
         rest = after;
     }
     Ok(if is_standard {

@@ -1,8 +1,15 @@
 //! Validates and appends the batches of one Produce request, in as many turns as its codec work needs.
 
+use std::task::{Poll, ready};
+
+use bytes::Bytes;
+
 use super::{Answer, PendingProduces, Place, TOPIC_ID_SINCE, errors::Refusal, retries::BatchId};
 use crate::{
-    batch::{BatchHeader, CompressionType, ProduceRules, REJECTED_RECORDS_MAX},
+    batch::{
+        Batch, BatchError, BatchHeader, CompressionType, LargeBatch, ProduceRules,
+        REJECTED_RECORDS_MAX,
+    },
     controller::{Capability, decide::is_internal_topic},
     frontend::{Call, Services, TopicRef, verification::Verified},
     log::{SequenceError, Sequenced},
@@ -12,6 +19,7 @@ use crate::{
         ProduceTopicResponse,
     },
     replication::{AckToken, Acks},
+    time::Now,
 };
 
 /// From this version a Produce may carry Zstandard (KIP-110).
@@ -30,13 +38,13 @@ pub(super) struct Appending {
     /// `None` without a transactional id.
     verified: Option<Verified>,
     batches: usize,
-    decompressed: usize,
+    validation: Validation,
     /// A partition may be named any number of times, and a response must not outgrow its request by far.
     record_errors_left: usize,
 }
 
 impl Appending {
-    pub(super) const fn new(
+    pub(super) fn new(
         id: u64,
         call: Call,
         request: ProduceRequest,
@@ -49,7 +57,7 @@ impl Appending {
             has_failed: false,
             verified,
             batches: 0,
-            decompressed: 0,
+            validation: Validation::default(),
             record_errors_left: REJECTED_RECORDS_MAX,
         }
     }
@@ -92,21 +100,18 @@ impl Appending {
                     topic: u32::try_from(topic_at).unwrap_or(u32::MAX),
                     partition: u32::try_from(places.len()).unwrap_or(u32::MAX),
                 };
-                self.batches += 1;
-                let appended = if self.batches > BATCHES_MAX {
-                    Err(Refusal::code(ErrorCode::InvalidRequest))
+                let appended = if self.batches >= BATCHES_MAX {
+                    Poll::Ready(Err(Refusal::code(ErrorCode::InvalidRequest)))
                 } else {
-                    let acks = (self.request.acks, token);
-                    append(
-                        produces,
-                        services,
-                        self.call,
-                        &target,
-                        acks,
-                        &mut self.decompressed,
-                    )
+                    let (acks, validation) = ((self.request.acks, token), &mut self.validation);
+                    append(produces, services, self.call, &target, acks, validation)
                 };
                 produces.budget.spend(produces.validator.take_work(), now);
+                let Poll::Ready(appended) = appended else {
+                    return false;
+                };
+                self.batches += 1;
+                self.validation.large = None;
                 let waits = matches!(appended, Ok(true));
                 let mut response = ProducePartitionResponse {
                     index: partition.index,
@@ -132,6 +137,50 @@ impl Appending {
             }
         }
         true
+    }
+}
+
+/// The state of validation that outlives a turn.
+#[derive(Debug, Default)]
+struct Validation {
+    decompressed: usize,
+    /// The current batch, if it needs several turns.
+    large: Option<LargeBatch>,
+    /// The error of an earlier batch from the current batch's producer.
+    earlier_error: Option<ErrorCode>,
+}
+
+impl Validation {
+    fn step(
+        &mut self,
+        produces: &mut PendingProduces,
+        records: Option<&Bytes>,
+        rules: ProduceRules,
+        now: Now,
+    ) -> Poll<Result<Batch, BatchError>> {
+        let Some(large) = &mut self.large else {
+            match produces.validator.validate_small(
+                records,
+                rules,
+                now.wall.as_millis(),
+                &mut self.decompressed,
+            ) {
+                Ok(result) => return Poll::Ready(result),
+                Err(large) => self.large = Some(large),
+            }
+            produces.budget.spend_all(now.instant);
+            return Poll::Pending;
+        };
+        // One large batch at a time bounds the memory.
+        let mut others = produces
+            .suspended
+            .iter()
+            .flat_map(|request| &request.validation.large);
+        if others.any(LargeBatch::has_started) {
+            return Poll::Pending;
+        }
+        produces.budget.spend_all(now.instant);
+        large.step(&mut self.decompressed)
     }
 }
 
@@ -166,11 +215,13 @@ fn append(
     call: Call,
     target: &Target<'_>,
     (acks, token): (i16, AckToken),
-    decompressed: &mut usize,
-) -> Result<bool, Refusal> {
-    let earlier_error = target
-        .batch
-        .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
+    validation: &mut Validation,
+) -> Poll<Result<bool, Refusal>> {
+    if validation.large.is_none() {
+        validation.earlier_error = target
+            .batch
+            .and_then(|batch| produces.retries.on_batch(batch, services.now.instant));
+    }
     let slot = services
         .slot(&target.topic, target.partition.index)
         .map_err(Refusal::code)?;
@@ -178,13 +229,12 @@ fn append(
     let verified = target
         .verified
         .filter(|_| services.cluster.image().supports(Capability::Transactions));
-    let now_ms = services.now.wall.as_millis();
     let (partitions, mut context) = services.partitions();
     let Some(partition) = partitions.get(slot) else {
-        return Err(Refusal::code(ErrorCode::UnknownTopicOrPartition));
+        return Poll::Ready(Err(Refusal::code(ErrorCode::UnknownTopicOrPartition)));
     };
     if is_internal_topic(partition.name().topic.as_str()) {
-        return Err(Refusal::code(ErrorCode::InvalidTopicException));
+        return Poll::Ready(Err(Refusal::code(ErrorCode::InvalidTopicException)));
     }
     let log_start = partition.log().start();
     partition
@@ -195,9 +245,7 @@ fn append(
         ..partition.settings().produce_rules
     };
     let records = target.partition.records.as_ref();
-    let batch = produces
-        .validator
-        .validate(records, &rules, now_ms, decompressed)
+    let batch = ready!(validation.step(produces, records, rules, context.now))
         .map_err(|error| Refusal::of_batch(error, log_start))?;
     let header = batch.header();
     let mut sequenced = partition.log().producers().check(header, context.planted);
@@ -209,7 +257,7 @@ fn append(
             .map_err(Refusal::of_verification)?;
         // Kafka rejects this during verification, whose errors carry no log start offset.
         if let Err(error @ SequenceError::StaleEpoch { .. }) = sequenced {
-            return Err(Refusal::of_sequence(error, -1));
+            return Poll::Ready(Err(Refusal::of_sequence(error, -1)));
         }
         // Each v2 transaction has its own epoch, so it starts at sequence 0.
         let (sequence, expected) = (header.base_sequence(), 0);
@@ -217,15 +265,15 @@ fn append(
             sequenced = Err(SequenceError::OutOfOrder { sequence, expected });
         }
     }
-    match (sequenced, earlier_error) {
+    match (sequenced, validation.earlier_error) {
         (Ok(Sequenced::UnknownProducer) | Err(SequenceError::OutOfOrder { .. }), Some(code)) => {
-            return Err(Refusal::code(code));
+            return Poll::Ready(Err(Refusal::code(code)));
         }
-        (Err(error), _) => return Err(Refusal::of_sequence(error, log_start)),
+        (Err(error), _) => return Poll::Ready(Err(Refusal::of_sequence(error, log_start))),
         (Ok(_), _) => {}
     }
     partitions
         .append(&mut context, slot, batch, acks, token)
         .map_err(|refusal| Refusal::of_append(refusal, log_start))?;
-    Ok(acks != Acks::None)
+    Poll::Ready(Ok(acks != Acks::None))
 }

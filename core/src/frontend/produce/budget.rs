@@ -19,6 +19,10 @@ impl WorkBudget {
         }
     }
 
+    pub(super) fn spend_all(&mut self, now: Instant) {
+        self.spend(WORK_MAX, now);
+    }
+
     pub(super) const fn is_spent(&self) -> bool {
         self.exhausted_at.is_some()
     }
