@@ -180,6 +180,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B107, &["LogStart"]),
     single(Planted::B108, &["audit-lookups", "audit-records"]),
     single(Planted::B109, &["audit-fetch-session"]),
+    single(Planted::B135, &["audit-access"]),
     single(Planted::B110, &["audit-retention"]),
     single(
         Planted::B111,

@@ -133,6 +133,7 @@ planted! {
     B130 "last-replica-discarded" "A corrupt replica is set aside although no other replica leads.",
     B131 "offline-replica-eligible" "An offline replica stays among the eligible leader replicas.",
     B132 "reset-alone-fences" "A node is declared dead after a connection reset, without a refused reconnect.",
+    B135 "session-skips-acls" "An incremental fetch reads the partitions of its session without checking ACLs.",
 }
 
 /// The bugs switched on in one broker.

@@ -43,6 +43,8 @@ pub enum Audit {
     Decommission,
     /// Rebalances all partitions, manually assigned ones included.
     Rebalance,
+    /// Sets ACLs and a fetch quota. Needs an authorizer with `allow.everyone.if.no.acl.found`.
+    Access,
 }
 
 impl Audit {
@@ -59,6 +61,7 @@ impl Audit {
         Self::Groups,
         Self::Cluster,
         Self::Voters,
+        Self::Access,
         Self::Compaction,
         Self::CoordinatorCompaction,
         Self::Reassignment,
@@ -79,6 +82,7 @@ impl Audit {
             Self::ProducerExpiry => "audit-producer-expiry",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
+            Self::Access => "audit-access",
             Self::Cluster => "audit-cluster",
             Self::Reassignment => "audit-reassignment",
             Self::Decommission => "audit-decommission",

@@ -2,6 +2,7 @@
 //!
 //! They have seeds of their own, `0xf0c5PPNNNN` for run `NNNN` of profile `PP`, which every command accepts.
 
+mod access;
 mod clients;
 pub(crate) mod healing;
 mod moves;
@@ -55,6 +56,8 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x38, "voter-changes", quorum::voter_changes),
     cluster(0x39, "disk-replacement", quorum::disk_replacement),
+    single(0x58, "access", access::single),
+    cluster(0x59, "cluster-access", access::cluster),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {

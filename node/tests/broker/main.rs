@@ -5,6 +5,7 @@
     reason = "what these helpers cannot get is the failure of the test that asked"
 )]
 
+mod access;
 mod compaction;
 mod configuration;
 mod driver;

@@ -18,7 +18,7 @@ use seedlog_test_support::{
 const TOPIC: &str = "cold";
 const PARTITIONS: i32 = 50;
 
-fn peak_rss_mib(pid: u32) -> u64 {
+pub(crate) fn peak_rss_mib(pid: u32) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
     let (_, rest) = status.split_once("VmHWM:").unwrap();
     rest.split_whitespace()

@@ -7,6 +7,7 @@
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
 //! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names.
 
+mod acls;
 mod elastic;
 mod java;
 mod load;

@@ -25,12 +25,16 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 14] = [
+pub(crate) const ALL: [(&str, Scenario); 15] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
     ("all brokers killed at once", all_killed),
     ("broker frozen for longer than every timeout", frozen),
+    (
+        "tools manage acls and quotas",
+        crate::acls::tools_manage_acls_and_quotas,
+    ),
     ("links cut one way", cut_one_way),
     (
         "quorum changed with kafka-metadata-quorum",

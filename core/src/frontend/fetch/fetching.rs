@@ -7,6 +7,7 @@ use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    planted::Planted,
     protocol::{ErrorCode, FetchPartition, FetchRequest},
     replication::{
         FetchContext, FetchGrant, FetchSessions, FollowerFetch, PartitionState, RateLimit, Reader,
@@ -171,8 +172,10 @@ impl Fetching {
         self.has_waited = false;
         let due = sessions.due(&self.context).into_iter();
         let committed = self.sender.is_read_committed;
+        let skips = services.planted.has(Planted::B135) && self.session().is_some();
+        let subject = self.sender.subject.as_deref().filter(|_| !skips);
         let slot = |key: &Key| {
-            key.authorize(services, self.sender.subject.as_deref(), self.sender.reader)?;
+            key.authorize(services, subject, self.sender.reader)?;
             key.slot(services)
         };
         self.places = due

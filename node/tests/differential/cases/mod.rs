@@ -5,6 +5,7 @@
     reason = "a list of cases is data: it grows by entries, not by logic"
 )]
 
+mod access;
 mod alter_configs;
 mod api_versions;
 mod cluster;
@@ -120,6 +121,7 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     alter_configs::add(&mut cases);
     replace_configs::add(&mut cases);
     listings::add(&mut cases);
+    access::add(&mut cases);
     features::add(&mut cases);
     produce::add(&mut cases);
     produce_batches::add(&mut cases);

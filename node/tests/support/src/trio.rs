@@ -17,6 +17,11 @@ use crate::{
 
 pub const TOPIC: &str = "load";
 pub const PARTITIONS: i32 = 3;
+/// Settings under which clients log in as `alice` or the super user `admin`, both with the password `secret`.
+pub const WITH_ACLS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
+    sasl.enabled.mechanisms=PLAIN\nlistener.name.plaintext.plain.sasl.jaas.config=\
+    org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"secret\" user_alice=\"secret\";\n\
+    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin;User:ANONYMOUS\n";
 
 /// A node, running or not.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ macro_rules! message {
     };
 }
 
+mod access;
 mod cluster;
 mod compaction;
 mod groups;
@@ -116,6 +117,7 @@ impl Auditor {
             Audit::Reassignment => moves::reassignment(self).await,
             Audit::Decommission => moves::decommission(self).await,
             Audit::Rebalance => moves::rebalance(self).await,
+            Audit::Access => access::run(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

@@ -11,7 +11,7 @@ use std::{
 };
 
 use seedlog_core::{
-    protocol::{ClientRequest, ErrorCode},
+    protocol::{ClientRequest, ErrorCode, encode_request},
     time::{Instant, Now},
 };
 
@@ -175,11 +175,15 @@ impl Connection {
     }
 
     pub(super) fn send<R: ClientRequest>(&self, version: i16, request: &R) {
+        self.send_as(wire::CLIENT_ID, version, request);
+    }
+
+    pub(super) fn send_as<R: ClientRequest>(&self, client_id: &str, version: i16, request: &R) {
         let mut state = self.io.0.borrow_mut();
         state.last_request = (R::API.spec().name, self.node);
         state.outputs.push_back(ClientOutput::Send(
             self.link,
-            wire::frame(version, 0, request),
+            encode_request(version, 0, client_id, request).expect("the request fits its version"),
         ));
     }
 

@@ -31,7 +31,7 @@ pub(super) const CODECS: [Compression; 5] = [
 ];
 
 /// A batch of two records.
-fn plain(padding: usize, timestamp: i64) -> Bytes {
+pub(super) fn plain(padding: usize, timestamp: i64) -> Bytes {
     batch::encode(&[ValueId(0), ValueId(1)], padding, timestamp)
 }
 

@@ -44,7 +44,7 @@ impl Connection {
         }
     }
 
-    pub(super) fn read_frame(&mut self) -> io::Result<Vec<u8>> {
+    pub fn read_frame(&mut self) -> io::Result<Vec<u8>> {
         let mut size = [0; 4];
         self.stream.read_exact(&mut size)?;
         let mut frame = vec![0; u32::from_be_bytes(size) as usize];
