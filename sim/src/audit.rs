@@ -45,6 +45,8 @@ pub enum Audit {
     Rebalance,
     /// Sets ACLs and a fetch quota. Needs an authorizer with `allow.everyone.if.no.acl.found`.
     Access,
+    /// Creates, changes and deletes a SCRAM user, and logs in. Needs a listener named `SASL` in `listener.security.protocol.map`.
+    Credentials,
 }
 
 impl Audit {
@@ -58,6 +60,7 @@ impl Audit {
         Self::Sequences,
         Self::ProducerExpiry,
         Self::Topics,
+        Self::Credentials,
         Self::Groups,
         Self::Cluster,
         Self::Voters,
@@ -80,6 +83,7 @@ impl Audit {
             Self::Retention => "audit-retention",
             Self::Sequences => "audit-sequences",
             Self::ProducerExpiry => "audit-producer-expiry",
+            Self::Credentials => "audit-credentials",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

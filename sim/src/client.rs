@@ -14,6 +14,11 @@ use crate::history::Note;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientLink(pub u32);
 
+impl ClientLink {
+    /// A link with this bit leads to the node's listener named `SASL`, if it has one.
+    pub(crate) const SASL: u32 = 1 << 31;
+}
+
 /// Something that happens to a client.
 #[derive(Clone, Debug)]
 pub enum ClientInput {

@@ -8,6 +8,7 @@ pub(crate) mod healing;
 mod moves;
 mod quorum;
 mod replication;
+mod sasl;
 
 use seedlog_sim::{
     random::{Stream, Streams},
@@ -58,6 +59,8 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x39, "disk-replacement", quorum::disk_replacement),
     single(0x58, "access", access::single),
     cluster(0x59, "cluster-access", access::cluster),
+    single(0x5c, "credentials", sasl::credentials),
+    cluster(0x5d, "sasl-links", sasl::links),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {

@@ -48,7 +48,7 @@ const fn restart(down_ms: u64) -> Fault {
     Fault::CleanStop { node: 0, down_ms }
 }
 
-const fn power_loss(node: usize, down_ms: u64) -> Fault {
+pub(super) const fn power_loss(node: usize, down_ms: u64) -> Fault {
     Fault::PowerLoss {
         node,
         down_ms,

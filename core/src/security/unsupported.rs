@@ -32,9 +32,6 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     }
     let mapped = protocol_map(properties).map(|(name, _)| name);
     let listeners: Vec<String> = used.chain(mapped).map(str::to_ascii_lowercase).collect();
-    let has_providers = properties
-        .get("config.providers")
-        .is_some_and(|names| !names.trim().is_empty());
     for (name, value) in properties {
         let Some(parts) = SecurityName::parse(name) else {
             continue;
@@ -44,9 +41,9 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
             .is_some_and(|name| !listeners.iter().any(|listener| listener == name))
         {
             Some("no listener has this name; the prefix takes it in lower case".to_owned())
-        } else if has_providers && value.contains("${") {
+        } else if has_placeholder(value) {
             Some(
-                "config providers are not supported, so the placeholder would be used as the value"
+                "an unresolved placeholder would be used as the value; declare its provider in config.providers"
                     .to_owned(),
             )
         } else {
@@ -80,4 +77,18 @@ fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
         && HARMLESS.iter().any(|prefix| name.base.starts_with(prefix));
     (!is_harmless && value != key.default_text().unwrap_or(""))
         .then(|| "this security setting is not supported; remove it".to_owned())
+}
+
+/// Finds `${provider:key}`, which would make a guessable password.
+fn has_placeholder(value: &str) -> bool {
+    let mut providers = value
+        .split("${")
+        .skip(1)
+        .filter_map(|rest| Some(rest.split_once('}')?.0.split_once(':')?.0));
+    providers.any(|name| {
+        !name.is_empty()
+            && name
+                .chars()
+                .all(|next| next.is_ascii_alphanumeric() || "-_".contains(next))
+    })
 }

@@ -1,13 +1,16 @@
 //! A client's TLS and SASL settings, with the property names of Kafka's Java client.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use seedlog_core::{
     config::{OverrideMap, parse_properties},
     security::{Login, SecurityProtocol},
 };
 
-use crate::tls::{self, Connector};
+use crate::{
+    config::read_text,
+    tls::{self, Connector},
+};
 
 const SETTINGS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.jaas.config"];
 
@@ -39,9 +42,9 @@ impl ClientSecurity {
     /// If the file is unreadable, and as [`Self::from_properties`].
     pub fn load(path: impl AsRef<Path>) -> Result<Self, SecurityError> {
         let path = path.as_ref();
-        let bytes = fs::read(path)
+        let text = read_text(path)
             .map_err(|error| SecurityError(format!("cannot read {}: {error}", path.display())))?;
-        let properties = parse_properties(&String::from_utf8_lossy(&bytes));
+        let properties = parse_properties(&text);
         Self::from_properties(
             properties
                 .into_iter()

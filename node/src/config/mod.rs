@@ -34,6 +34,7 @@ mod sources;
 mod unsupported;
 
 pub(crate) use environment::ignored_variables;
+pub(crate) use file::read_text;
 pub(crate) use listeners::split_host_port;
 pub use listeners::{BindError, ListenerConfig};
 use quorum::Roles;

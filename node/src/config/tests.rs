@@ -112,14 +112,24 @@ fn an_explicit_address_is_advertised_as_it_is() {
 }
 
 #[test]
-fn secured_listeners_are_refused_by_name() {
-    for protocol in ["SSL", "SASL_PLAINTEXT", "SASL_SSL"] {
+fn secured_listeners_need_their_settings() {
+    for (protocol, missing) in [
+        ("SSL", "ssl.keystore"),
+        ("SASL_PLAINTEXT", "sasl.enabled"),
+        ("SASL_SSL", "sasl.enabled"),
+    ] {
         let message = refusal(&format!("listeners={protocol}://localhost:9092"));
-        assert!(message.contains(protocol), "{message}");
+        assert!(
+            message.contains(protocol) && message.contains(missing),
+            "{message}"
+        );
         let message = refusal(&format!(
-            "listeners=CLIENTS://localhost:9092\nlistener.security.protocol.map=CLIENTS:{protocol}"
+            "listeners={protocol}://a:1,QUORUM://a:2\ncontroller.listener.names=QUORUM"
         ));
-        assert!(message.contains(protocol), "{message}");
+        assert!(
+            message.contains("QUORUM has no security protocol"),
+            "{message}"
+        );
     }
 }
 
@@ -173,7 +183,10 @@ fn what_is_missing_is_refused_and_not_ignored() {
         ),
         ("remote.log.storage.system.enable=true", "tiered storage"),
         ("zookeeper.connect=localhost:2181", "ZooKeeper"),
-        ("security.inter.broker.protocol=SSL", "PLAINTEXT"),
+        (
+            "security.inter.broker.protocol=SSL",
+            "no listener has that name",
+        ),
         ("controller.quorum.voters=1@a:9093\nnode.id=2", "node.id"),
         ("controller.quorum.voters=one@a:9093", "id@host:port"),
         ("node.id=-5", "node.id"),
@@ -188,10 +201,10 @@ fn what_is_missing_is_refused_and_not_ignored() {
 
 #[test]
 fn all_problems_are_told_at_once() {
-    let refused = settings("listeners=SSL://localhost:9092\nprocess.roles=broker");
+    let refused = settings("listeners=OTHER://localhost:9092\nprocess.roles=broker");
     let message = refused.unwrap_err().to_string();
     assert!(
-        message.contains("SSL") && message.contains("process.roles"),
+        message.contains("OTHER") && message.contains("process.roles"),
         "{message}"
     );
 }
@@ -360,9 +373,9 @@ fn roles_voters_and_listeners_must_agree() {
         (
             format!(
                 "{VOTERS}node.id=4\nprocess.roles=broker\ncontroller.listener.names=INSIDE\n\
-                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:SSL"
+                 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:SASL_SSL"
             ),
-            "INSIDE uses SSL",
+            "sasl.mechanism.controller.protocol",
         ),
     ] {
         let message = refusal(&format!("{lines}\n"));

@@ -15,4 +15,5 @@ mod kills;
 mod memory;
 mod monitoring;
 mod records;
+mod security;
 mod start;

@@ -5,7 +5,7 @@
 //! Run it with `cargo test -p seedlog --test cluster`. After `--`: words that the names of scenarios must contain,
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
-//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names.
+//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL.
 
 mod acls;
 mod elastic;
@@ -13,6 +13,7 @@ mod java;
 mod load;
 mod quorum;
 mod scenarios;
+mod security;
 mod streams;
 mod upgrade;
 mod verify;
@@ -30,18 +31,20 @@ struct Arguments {
     session_timeout_ms: u64,
     seed: u64,
     upgrade: bool,
+    security: bool,
     words: Vec<String>,
 }
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
-        eprintln!("expected words, --session-timeout=MS, --seed=N, --upgrade");
+        eprintln!("expected words, --session-timeout=MS, --seed=N, --upgrade, --security");
         return ExitCode::from(2);
     };
     let Arguments {
         session_timeout_ms,
         seed,
         upgrade,
+        security,
         words,
     } = arguments;
     println!("broker.session.timeout.ms={session_timeout_ms}, seed {seed}");
@@ -49,6 +52,8 @@ fn main() -> ExitCode {
     let mut passed = 0;
     let all: &[_] = if upgrade {
         &upgrade::ALL
+    } else if security {
+        &security::ALL
     } else {
         &scenarios::ALL
     };
@@ -82,6 +87,7 @@ fn arguments() -> Option<Arguments> {
         session_timeout_ms: 9_000,
         seed: now.unwrap_or(Duration::ZERO).as_secs(),
         upgrade: false,
+        security: false,
         words: Vec::new(),
     };
     for word in std::env::args().skip(1) {
@@ -89,6 +95,7 @@ fn arguments() -> Option<Arguments> {
             Some(("--session-timeout", value)) => found.session_timeout_ms = value.parse().ok()?,
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
             None if word == "--upgrade" => found.upgrade = true,
+            None if word == "--security" => found.security = true,
             _ if word.starts_with('-') => return None,
             _ => found.words.push(word),
         }

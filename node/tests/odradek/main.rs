@@ -1,6 +1,6 @@
 //! The server checks of odradek-accept (package `odradek-acceptance`) against one broker and against three.
 //!
-//! Every check of what Seedlog serves must pass, and all outcomes, those of what it does not serve yet included, must be those
+//! Every check must pass; the SASL exchanges run against a separate broker. The list of checks must be that
 //! of `baseline.json`. Run it with `cargo test -p seedlog --test odradek`; it installs the tool below `target/` first (see
 //! `.ci/odradek`). After `--`: `--write-baseline` records the outcomes of one broker anew; `--against-kafka` asks Apache Kafka
 //! instead, prints what does not pass there and compares nothing. `SEEDLOG_BIN` names another binary than the one just built.
@@ -24,21 +24,9 @@ use crate::{
     router::Router,
 };
 
-/// What Seedlog serves, as the first part of a check's name.
-const SERVED: [&str; 12] = [
-    "api-versions/",
-    "metadata/",
-    "produce/",
-    "fetch/",
-    "list-offsets/",
-    "create-topics/",
-    "admin/",
-    "find-coordinator/",
-    "groups/",
-    "consumer-group/",
-    "offsets/",
-    "txn/",
-];
+/// The tool's user and mechanism.
+const SASL: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT\nsasl.enabled.mechanisms=SCRAM-SHA-256\n\
+    seedlog.scram.initial.users=SCRAM-SHA-256=[name=conformance,password=conformance]";
 
 fn main() -> ExitCode {
     let mut arguments = env::args().skip(1);
@@ -55,14 +43,21 @@ fn main() -> ExitCode {
     let tool = tools::install("odradek", "odradek-0.1.0").join("bin/odradek-accept");
     let baseline = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/odradek/baseline.json");
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("odradek");
+    let sasl_broker = Site::standalone(&work.join("sasl"), SASL).start();
+    let sasl = sasl_broker.address().to_string();
     match option.as_deref() {
-        None => check(&tool, &baseline, &work),
+        None => check(&tool, &baseline, &work, &sasl),
         Some("--write-baseline") => {
             let (_process, addresses) = start(1, &work);
             let run = Run::of(
                 &tool,
                 addresses[0],
-                &["--write-baseline".as_ref(), &baseline],
+                &[
+                    "--write-baseline".as_ref(),
+                    &baseline,
+                    "--sasl-server".as_ref(),
+                    sasl.as_ref(),
+                ],
             );
             run.report("one broker")
         }
@@ -76,7 +71,7 @@ fn main() -> ExitCode {
 }
 
 /// One broker alone, then three, asked through each of them.
-fn check(tool: &Path, baseline: &Path, work: &Path) -> ExitCode {
+fn check(tool: &Path, baseline: &Path, work: &Path, sasl: &str) -> ExitCode {
     let mut failed = 0;
     let mut passed = 0;
     let mut judge = |name: &str, run: &Run| {
@@ -90,7 +85,12 @@ fn check(tool: &Path, baseline: &Path, work: &Path) -> ExitCode {
         }
         *(if held { &mut passed } else { &mut failed }) += 1;
     };
-    let compared = ["--baseline".as_ref(), baseline];
+    let compared = [
+        "--baseline".as_ref(),
+        baseline,
+        "--sasl-server".as_ref(),
+        sasl.as_ref(),
+    ];
     let (one, addresses) = start(1, work);
     judge("one broker", &Run::of(tool, addresses[0], &compared));
     drop(one);
@@ -163,17 +163,13 @@ impl Run {
     /// What must not be.
     fn wrong(&self) -> Vec<String> {
         let mut wrong = Vec::new();
-        let mut served = 0;
         for (name, (status, observed)) in &self.outcomes {
-            if SERVED.iter().any(|area| name.starts_with(area)) {
-                served += 1;
-                if status != "pass" {
-                    wrong.push(format!("{name}: {status}: {observed}"));
-                }
+            if status != "pass" {
+                wrong.push(format!("{name}: {status}: {observed}"));
             }
         }
-        if served == 0 {
-            wrong.push("the tool checked nothing that is served".to_owned());
+        if self.outcomes.is_empty() {
+            wrong.push("the tool checked nothing".to_owned());
         }
         wrong.extend(self.differs.clone());
         wrong

@@ -168,7 +168,16 @@ impl Cluster {
         match output {
             ClientOutput::Dial(own, node) => {
                 let from = End::Client(client);
-                let (link, knock) = self.network.dial(now, from, End::Node(node), 0);
+                let listeners = self
+                    .hosts
+                    .get(node)
+                    .into_iter()
+                    .flat_map(|host| &host.seat.config.listeners);
+                let sasl = (0..)
+                    .zip(listeners)
+                    .find(|(_, it)| own.0 & ClientLink::SASL != 0 && it.name == "SASL");
+                let listener = sasl.map_or(0, |(index, _)| index);
+                let (link, knock) = self.network.dial(now, from, End::Node(node), listener);
                 self.links_of_clients.insert(link, (client, own));
                 self.visitors[client].links.insert(own, link);
                 if let Some((at, arrival)) = knock {

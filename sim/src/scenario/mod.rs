@@ -12,6 +12,7 @@ use seedlog_core::{
     ids::{NodeId, TopicName, TopicPartition},
     planted::PlantedSet,
     protocol::Listener as Kind,
+    security::SecurityProtocol,
 };
 
 use self::applications::Applications;
@@ -454,6 +455,13 @@ impl Scenario {
         if self.brokers > 1 && is_voter {
             listeners.push(controller_listener(node));
         }
+        if SecurityProtocol::of_listener(&self.properties, "SASL").uses_sasl() {
+            listeners.push(Listener {
+                name: "SASL".to_owned(),
+                advertised_port: SASL_PORT,
+                ..listeners[0].clone()
+            });
+        }
         listeners
     }
 
@@ -474,6 +482,7 @@ fn controller_listener(node: usize) -> Listener {
 
 const CLIENT_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
+const SASL_PORT: u16 = 9094;
 /// The position of the listener of clients and other replicas among a broker's listeners: what a cut of the data plane names.
 pub const DATA_PLANE: u16 = 0;
 /// The position of the controller listener among a broker's listeners: what a cut of the control plane names.

@@ -15,11 +15,15 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
+import org.apache.kafka.common.utils.Utils;
 
 /** Kafka's Java client on default settings. The commands are described in ../README.md. */
 public final class Application {
     public static void main(String[] arguments) throws Exception {
         Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", arguments[1]));
+        if (System.getenv("CLIENT_CONFIG") != null) {
+            settings.putAll(Utils.propsToStringMap(Utils.loadProps(System.getenv("CLIENT_CONFIG"))));
+        }
         switch (arguments[0]) {
             case "topics" -> topics(settings);
             case "produce" -> produce(settings, arguments[2]);

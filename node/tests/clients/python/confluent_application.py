@@ -9,13 +9,18 @@ from confluent_kafka.admin import AdminClient
 from application import lines, on_sigterm, show
 
 
+def connection(bootstrap: str) -> dict[str, str]:
+    with open(os.environ.get("CLIENT_CONFIG", os.devnull)) as file:
+        return {"bootstrap.servers": bootstrap, **dict(line.strip().split("=", 1) for line in file)}
+
+
 def topics(bootstrap: str) -> None:
-    admin = AdminClient({"bootstrap.servers": bootstrap})
-    print(*admin.list_topics().topics, sep="\n")
+    admin = AdminClient(connection(bootstrap))
+    print(*admin.list_topics(timeout=5 if "CLIENT_CONFIG" in os.environ else -1).topics, sep="\n")
 
 
 def produce(bootstrap: str, topic: str) -> None:
-    producer = Producer({"bootstrap.servers": bootstrap})
+    producer = Producer(connection(bootstrap))
     results = []
     for line in lines():
         producer.produce(topic, key=line, value=line, on_delivery=lambda error, _: results.append(error))
@@ -26,7 +31,7 @@ def produce(bootstrap: str, topic: str) -> None:
 
 def consume(bootstrap: str, topic: str, group: str) -> None:
     stopping = on_sigterm()
-    settings = {"bootstrap.servers": bootstrap, "group.id": group, "auto.offset.reset": "earliest"}
+    settings = {**connection(bootstrap), "group.id": group, "auto.offset.reset": "earliest"}
     if "GROUP_PROTOCOL" in os.environ:
         settings["group.protocol"] = os.environ["GROUP_PROTOCOL"]
     consumer = Consumer(settings)

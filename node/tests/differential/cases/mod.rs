@@ -11,6 +11,7 @@ mod api_versions;
 mod cluster;
 mod create_partitions;
 mod create_topics;
+mod credentials;
 mod delete_records;
 mod delete_topics;
 mod describe_cluster;
@@ -122,6 +123,7 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     replace_configs::add(&mut cases);
     listings::add(&mut cases);
     access::add(&mut cases);
+    credentials::add(&mut cases);
     features::add(&mut cases);
     produce::add(&mut cases);
     produce_batches::add(&mut cases);

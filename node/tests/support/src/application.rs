@@ -40,6 +40,7 @@ pub struct Applications {
     bootstrap: String,
     logs: PathBuf,
     started: AtomicUsize,
+    config: Option<PathBuf>,
 }
 
 impl Applications {
@@ -53,7 +54,15 @@ impl Applications {
             bootstrap: brokers.join(","),
             logs: logs.to_owned(),
             started: AtomicUsize::new(0),
+            config: None,
         }
+    }
+
+    /// Gives Java, confluent-kafka, franz-go and kcat a file of client properties.
+    #[must_use]
+    pub fn with_config(mut self, file: PathBuf) -> Self {
+        self.config = Some(file);
+        self
     }
 
     /// Starts a command of an application.
@@ -176,6 +185,9 @@ impl Applications {
 
     /// Starts any command, with its output in the log directory.
     pub fn spawn(&self, name: &str, mut command: Command) -> Running {
+        if let Some(file) = &self.config {
+            command.env("CLIENT_CONFIG", file).env("KCAT_CONFIG", file);
+        }
         let number = self.started.fetch_add(1, Ordering::Relaxed);
         let [stdout, stderr] =
             ["out", "err"].map(|kind| self.logs.join(format!("{name}-{number}.{kind}")));
@@ -266,6 +278,16 @@ impl Running {
         let what = format!("an exit; see {}", self.stderr.display());
         wait_until(&what, || self.status().is_some());
         self.output()
+    }
+
+    /// Waits for an unsuccessful exit.
+    pub fn expect_failure(&mut self) {
+        wait_until("a failure", || {
+            let status = self.child.try_wait().expect("a child can be waited for");
+            status
+                .inspect(|status| assert!(!status.success(), "see {}", self.stdout.display()))
+                .is_some()
+        });
     }
 
     /// Sends SIGTERM, on which a consumer commits and leaves its group, and waits for the exit.

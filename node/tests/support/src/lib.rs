@@ -11,6 +11,7 @@ pub mod paths;
 pub mod program;
 pub mod proxy;
 pub mod raw;
+pub mod security;
 pub mod strace;
 pub mod tools;
 pub mod trio;

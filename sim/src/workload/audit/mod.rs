@@ -10,6 +10,7 @@ macro_rules! message {
 mod access;
 mod cluster;
 mod compaction;
+mod credentials;
 mod groups;
 mod moves;
 mod partition;
@@ -118,6 +119,7 @@ impl Auditor {
             Audit::Decommission => moves::decommission(self).await,
             Audit::Rebalance => moves::rebalance(self).await,
             Audit::Access => access::run(self).await,
+            Audit::Credentials => credentials::run(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

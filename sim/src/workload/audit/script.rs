@@ -10,6 +10,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
+use bytes::Bytes;
 use seedlog_core::{
     protocol::{ClientRequest, ErrorCode, encode_request},
     time::{Instant, Now},
@@ -120,10 +121,18 @@ impl Io {
     }
 
     pub(super) async fn connect(&self, node: usize) -> Step<Connection> {
+        self.dial(node, 0).await
+    }
+
+    pub(super) async fn connect_with_sasl(&self, node: usize) -> Step<Connection> {
+        self.dial(node, ClientLink::SASL).await
+    }
+
+    async fn dial(&self, node: usize, flags: u32) -> Step<Connection> {
         let link = {
             let mut state = self.0.borrow_mut();
             state.links += 1;
-            let link = ClientLink(state.links);
+            let link = ClientLink(state.links | flags);
             state.inboxes.insert(link, VecDeque::new());
             state.outputs.push_back(ClientOutput::Dial(link, node));
             link
@@ -191,6 +200,19 @@ impl Connection {
         match self.io.wait(Some(self.link), TIMEOUT_MS).await {
             Some(ClientInput::Frame(_, bytes)) => wire::decode::<R>(version, &bytes)
                 .map_err(|error| Stop::Wrong("a response can be decoded", error)),
+            _ => Err(Stop::Interrupted("no response".to_owned())),
+        }
+    }
+
+    /// Sends an encoded request and returns the undecoded response.
+    pub(super) async fn exchange(&self, frame: Bytes) -> Step<Bytes> {
+        self.io
+            .0
+            .borrow_mut()
+            .outputs
+            .push_back(ClientOutput::Send(self.link, frame));
+        match self.io.wait(Some(self.link), TIMEOUT_MS).await {
+            Some(ClientInput::Frame(_, bytes)) => Ok(bytes),
             _ => Err(Stop::Interrupted("no response".to_owned())),
         }
     }

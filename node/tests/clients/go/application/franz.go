@@ -9,7 +9,7 @@ import (
 )
 
 func franzTopics(ctx context.Context, brokers []string, _ []string) {
-	client := must(kgo.NewClient(kgo.SeedBrokers(brokers...)))
+	client := franzClient(kgo.SeedBrokers(brokers...))
 	defer client.Close()
 	for _, topic := range must(kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)).Topics {
 		fmt.Println(*topic.Topic)
@@ -17,7 +17,7 @@ func franzTopics(ctx context.Context, brokers []string, _ []string) {
 }
 
 func franzProduce(ctx context.Context, brokers []string, arguments []string) {
-	client := must(kgo.NewClient(kgo.SeedBrokers(brokers...)))
+	client := franzClient(kgo.SeedBrokers(brokers...))
 	defer client.Close()
 	var records []*kgo.Record
 	for _, line := range lines() {
@@ -27,7 +27,7 @@ func franzProduce(ctx context.Context, brokers []string, arguments []string) {
 }
 
 func franzConsume(ctx context.Context, brokers []string, arguments []string) {
-	client := must(kgo.NewClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(arguments[0]), kgo.ConsumerGroup(arguments[1])))
+	client := franzClient(kgo.SeedBrokers(brokers...), kgo.ConsumeTopics(arguments[0]), kgo.ConsumerGroup(arguments[1]))
 	defer client.Close()
 	for {
 		fetches := client.PollFetches(ctx)

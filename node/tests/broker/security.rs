@@ -1,0 +1,259 @@
+//! TLS and SASL on one broker, with the command line as the client.
+
+use std::{fs, net::SocketAddr, time::Duration};
+
+use seedlog::config::NodeConfig;
+use seedlog_core::protocol::messages::{
+    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
+};
+use seedlog_test_support::{
+    application::wait_until,
+    broker::{Site, free_ports},
+    raw::{Connection, Reply},
+    security::{Certificates, PASSWORD, jaas, login},
+};
+
+/// A node whose listener `SECURE` is at the returned address, beside a plaintext one.
+fn site(files: &Certificates, protocol: &str, more: &str) -> (Site, SocketAddr) {
+    let [plain, secure] = free_ports();
+    let settings = format!(
+        "node.id=1\nlisteners=PLAINTEXT://{plain},SECURE://{secure}\nlistener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURE:{protocol}\n\
+         sasl.enabled.mechanisms=SCRAM-SHA-512\nseedlog.scram.initial.users=SCRAM-SHA-512=[name=alice,password={PASSWORD}]\n{}{}{more}",
+        files.key_store("node"),
+        files.trust_store("ca")
+    );
+    (
+        Site::with(&files.directory().join("node"), plain, &settings),
+        secure,
+    )
+}
+
+#[track_caller]
+fn assert_rejected(result: Result<String, String>, cause: &str) {
+    assert!(
+        result.as_ref().is_err_and(|error| error.contains(cause)),
+        "expected {cause}: {result:?}"
+    );
+}
+
+#[test]
+fn records_of_all_sizes_pass_through_tls_and_scram() {
+    let files = Certificates::generate();
+    let (site, address) = site(&files, "SASL_SSL", "");
+    let client = |password| files.client("SASL_SSL", &login("SCRAM-SHA-512", "alice", password));
+    let lines: String = (0..80)
+        .map(|line: usize| format!("{line}.").repeat(1 + line.pow(3) / 3) + "\n")
+        .collect();
+    let broker = site.start();
+    files
+        .run(address, &client(PASSWORD), "produce -t t", &lines)
+        .unwrap();
+    for command in [
+        "topic list",
+        "group list",
+        "cluster status",
+        "produce -t t",
+        "consume -t t",
+        "consume -t t -g g",
+    ] {
+        assert_rejected(
+            files.run(address, &client("wrong"), command, "x\n"),
+            "invalid credentials",
+        );
+    }
+    broker.kill();
+    // After a restart the records come from files; portable I/O treats all of them as uncached.
+    for (variable, version) in [("UNUSED", "TLSv1.3"), ("SEEDLOG_PORTABLE_IO", "TLSv1.2")] {
+        let _broker = site.start_under(&["timeout", "600", "env", &format!("{variable}=1")]);
+        let properties = format!("{}ssl.enabled.protocols={version}", client(PASSWORD));
+        assert!(
+            files
+                .run(
+                    address,
+                    &properties,
+                    "consume -t t --from-beginning --exit-at-end",
+                    ""
+                )
+                .unwrap()
+                == lines
+        );
+    }
+    let log = fs::read_to_string(site.log()).unwrap();
+    assert!(
+        log.contains("wrong password for user alice") && !log.contains(PASSWORD),
+        "{log}"
+    );
+}
+
+#[test]
+fn a_client_certificate_is_verified_and_names_the_principal() {
+    let files = Certificates::generate();
+    let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ALICE\n\
+        ssl.principal.mapping.rules=RULE:CN=(a.*),O=Tests/$1/U,DEFAULT";
+    for (mode, without_certificate) in [
+        ("required", "CertificateRequired"),
+        ("requested", "uthoriz"),
+    ] {
+        let (site, address) = site(
+            &files,
+            "SSL",
+            &format!("listener.name.secure.ssl.client.auth={mode}\n{acls}"),
+        );
+        let _broker = site.start();
+        let create =
+            |more: &str| files.run(address, &files.client("SSL", more), "topic create t", "");
+        assert_rejected(create(""), without_certificate);
+        assert_rejected(create(&files.key_store("expired")), "CertificateExpired");
+        assert_rejected(create(&files.key_store("foreign")), "fatal alert");
+        assert_rejected(create(&files.key_store("bob")), "uthoriz");
+        assert_rejected(files.run(address, "", "topic list", ""), "requires TLS");
+        let inline = fs::read_to_string(files.pem("alice"))
+            .unwrap()
+            .replace('\n', " ");
+        create(&format!(
+            "ssl.keystore.key={inline}\nssl.keystore.certificate.chain={inline}"
+        ))
+        .unwrap();
+    }
+}
+
+#[test]
+fn certificates_reload_and_the_client_verifies_them() {
+    let files = Certificates::generate();
+    let (site, address) = site(&files, "SSL", "");
+    let _broker = site.start();
+    let list = |more: &str| files.run(address, &files.client("SSL", more), "topic list", "");
+    fs::write(files.pem("node"), "half a file").unwrap();
+    wait_until("the failed reload", || {
+        fs::read_to_string(site.log())
+            .unwrap()
+            .contains("keeping the previous")
+    });
+    list("").unwrap();
+    for (name, cause) in [
+        ("expired", "expired"),
+        ("foreign", "BadSignature"),
+        ("elsewhere", "subjectAltName"),
+    ] {
+        fs::copy(files.pem(name), files.pem("node")).unwrap();
+        wait_until(cause, || list("").is_err_and(|error| error.contains(cause)));
+        assert_eq!(
+            list("ssl.endpoint.identification.algorithm=").is_ok(),
+            name == "elsewhere"
+        );
+    }
+    let alter = |name: &str, value: String| {
+        let config = AlterableConfig::default()
+            .with_name(format!("listener.name.secure.{name}").into())
+            .with_value(Some(value.into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(4)
+            .with_resource_name("1".to_owned().into())
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
+        Connection::to(site.address())
+            .call(1, &request)
+            .unwrap()
+            .responses[0]
+            .error_code
+    };
+    assert_eq!(alter("ssl.client.auth", "required".to_owned()), 42);
+    assert_eq!(alter("ssl.keystore.location", files.pem("bob")), 0);
+    wait_until("the new key store", || list("").is_ok());
+}
+
+#[test]
+fn unauthenticated_peers_get_little_memory_and_time() {
+    let closes = |peer: &mut Connection, seconds| {
+        matches!(peer.reply(Duration::from_secs(seconds)), Reply::Closed)
+    };
+    let stalled = [("SSL", [0x16, 3, 1]), ("SASL_PLAINTEXT", [0; 3])].map(|(protocol, start)| {
+        let files = Certificates::generate();
+        let (site, address) = site(&files, protocol, "max.connections.per.ip=1");
+        let broker = site.start();
+        if protocol != "SSL" {
+            let mut large = Connection::to(address);
+            large.send_bytes(&16_385_u32.to_be_bytes()).unwrap();
+            assert!(closes(&mut large, 5));
+        }
+        let mut peer = Connection::to(address);
+        peer.send_bytes(&start).unwrap();
+        assert!(
+            closes(&mut Connection::to(address), 5) && !closes(&mut peer, 0),
+            "the stalled peer counts against the limit"
+        );
+        (broker, peer, files)
+    });
+    for (broker, mut peer, _files) in stalled {
+        assert!(closes(&mut peer, 30));
+        assert!(Connection::to(broker.address()).has_broker());
+    }
+}
+
+#[test]
+fn a_security_setting_that_cannot_take_effect_stops_the_start() {
+    let files = Certificates::generate();
+    let load = |more: &str| {
+        site(&files, "SASL_SSL", more);
+        let loaded = NodeConfig::load(&files.directory().join("node/server.properties"), &[]);
+        assert!(!format!("{loaded:?}").contains(PASSWORD));
+        loaded
+            .map(|config| config.notes.join("\n"))
+            .map_err(|error| error.to_string())
+    };
+    assert!(
+        load("ssl.client.auth=required")
+            .unwrap()
+            .contains("set listener.name.secure.ssl.client.auth")
+    );
+    fs::write(files.pem("jks"), [0xfe, 0xed, 0xfe, 0xed, 0, 0, 0, 2]).unwrap();
+    let entry = jaas("PLAIN", "a", PASSWORD, "");
+    let plain = "sasl.enabled.mechanisms=PLAIN\nlistener.name.secure.plain.sasl.jaas.config";
+    for (setting, cause) in [
+        (files.key_store("jks").as_str(), "keytool -importkeystore"),
+        (&files.key_store("missing"), "cannot read"),
+        (&files.key_store("ca"), "no readable private key"),
+        (&format!("sasl.jaas.config={entry}"), "needs the prefix"),
+        (
+            &format!("{plain}={}", entry.trim_end_matches(';')),
+            "expected one entry",
+        ),
+        (
+            &format!("{plain}={}", jaas("PLAIN", "a", "b", "user_a=\"${env:A}\"")),
+            "placeholder",
+        ),
+        (
+            &format!("seedlog.scram.initial.users=alice:{PASSWORD}"),
+            "SCRAM-SHA-256=[",
+        ),
+        ("ssl.keystore.type=PKCS11", "not supported"),
+        ("ssl.enabled.protocols=TLSv1.1", "must include"),
+        (
+            "ssl.cipher.suites=TLS_RSA_WITH_NULL_MD5",
+            "TLS_AES_128_GCM_SHA256",
+        ),
+        ("ssl.provider=BCJSSE", "not supported"),
+        ("ssl.client.auht=required", "unknown security setting"),
+        ("ssl.principal.mapping.rules=RULE:x", "expected DEFAULT"),
+        (
+            "listener.name.SECURE.ssl.client.auth=required",
+            "lower case",
+        ),
+        ("listener.name.secure.ssl.client.auth=yes", "must be one of"),
+        (
+            "listener.name.secure.ssl.client.auth=required\nssl.truststore.location=",
+            "needs ssl.truststore",
+        ),
+        (
+            "listener.name.secure.plain.sasl.server.callback.handler.class=Ldap",
+            "not supported",
+        ),
+        ("sasl.enabled.mechanisms=SCRAM-SHA-512,GSSAPI", "GSSAPI"),
+        (
+            "sasl.enabled.mechanisms=PLAIN",
+            "plain.sasl.jaas.config is missing",
+        ),
+    ] {
+        assert_rejected(load(setting), cause);
+    }
+}

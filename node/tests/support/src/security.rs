@@ -1,0 +1,152 @@
+//! Test certificates, and client settings that use them.
+
+use std::{
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
+};
+
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType, IsCa, KeyPair,
+    date_time_ymd,
+};
+use tempfile::{NamedTempFile, TempDir};
+
+use crate::paths;
+
+/// The password of every test user and store.
+pub const PASSWORD: &str = "hunter2-secret";
+
+/// PEM files in a temporary directory: the authorities `ca` and `other-ca`, and keys with their certificates.
+///
+/// `node`, `alice` and `bob` are valid for 127.0.0.1. `expired`, `foreign` (issued by `other-ca`) and `elsewhere` (another
+/// host) each have one flaw.
+#[derive(Debug)]
+pub struct Certificates(TempDir);
+
+impl Certificates {
+    pub fn generate() -> Self {
+        let certificates = Self(paths::temp_dir());
+        certificates.write().expect("certificates can be generated");
+        certificates
+    }
+
+    fn write(&self) -> Result<(), Box<dyn std::error::Error>> {
+        let named = |name: &str, mut params: CertificateParams| {
+            params.distinguished_name = DistinguishedName::new();
+            params
+                .distinguished_name
+                .push(DnType::OrganizationName, "Tests");
+            params.distinguished_name.push(DnType::CommonName, name);
+            params
+        };
+        for (authority, names) in [
+            ("ca", &["node", "alice", "bob", "expired", "elsewhere"][..]),
+            ("other-ca", &["foreign"]),
+        ] {
+            // One name for both: Java and Go withhold a certificate whose issuer's name the broker does not list.
+            let mut params = named("ca", CertificateParams::default());
+            params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+            let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
+            fs::write(self.pem(authority), issuer.pem())?;
+            for &name in names {
+                let hosts = if name == "elsewhere" {
+                    ["a.invalid", "b.invalid"]
+                } else {
+                    ["127.0.0.1", "localhost"]
+                };
+                let mut params = named(name, CertificateParams::new(hosts.map(str::to_owned))?);
+                if name == "expired" {
+                    params.not_after = date_time_ymd(2001, 1, 1);
+                }
+                let key = KeyPair::generate()?;
+                fs::write(
+                    self.pem(name),
+                    key.serialize_pem() + &params.signed_by(&key, &issuer)?.pem(),
+                )?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn directory(&self) -> &Path {
+        self.0.path()
+    }
+
+    pub fn pem(&self, name: &str) -> String {
+        format!("{}/{name}.pem", self.directory().display())
+    }
+
+    pub fn key_store(&self, name: &str) -> String {
+        format!(
+            "ssl.keystore.type=PEM\nssl.keystore.location={}\n",
+            self.pem(name)
+        )
+    }
+
+    pub fn trust_store(&self, name: &str) -> String {
+        format!(
+            "ssl.truststore.type=PEM\nssl.truststore.location={}\n",
+            self.pem(name)
+        )
+    }
+
+    /// Client properties for a TLS protocol with `ca` as the trust store.
+    pub fn client(&self, protocol: &str, more: &str) -> String {
+        format!(
+            "security.protocol={protocol}\n{}{more}",
+            self.trust_store("ca")
+        )
+    }
+
+    /// Writes a new file beside the certificates.
+    pub fn file(&self, content: &str) -> PathBuf {
+        let file = NamedTempFile::new_in(self.directory()).expect("a file can be created");
+        fs::write(&file, content).expect("a file can be written");
+        file.keep().expect("a file can be kept").1
+    }
+
+    /// Runs a `seedlog` command with `--command-config`. Returns its standard output, or its standard error if it fails.
+    pub fn run(
+        &self,
+        broker: SocketAddr,
+        properties: &str,
+        command: &str,
+        input: &str,
+    ) -> Result<String, String> {
+        let output = Command::new(paths::binary())
+            .args(command.split(' '))
+            .args(["-b", &broker.to_string(), "--command-config"])
+            .arg(self.file(properties))
+            .stdin(Stdio::from(
+                fs::File::open(self.file(input)).expect("the input was written"),
+            ))
+            .output()
+            .expect("seedlog starts");
+        let [out, errors] = [output.stdout, output.stderr]
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        assert!(!errors.contains(PASSWORD), "{errors}");
+        output.status.success().then_some(out).ok_or(errors)
+    }
+}
+
+/// The value of `sasl.jaas.config`, with further options.
+pub fn jaas(mechanism: &str, user: &str, password: &str, more: &str) -> String {
+    let module = if mechanism == "PLAIN" {
+        "plain.Plain"
+    } else {
+        "scram.Scram"
+    };
+    format!(
+        "org.apache.kafka.common.security.{module}LoginModule required username=\"{user}\" password=\"{password}\" {more};"
+    )
+}
+
+/// Client properties for a SASL login.
+pub fn login(mechanism: &str, user: &str, password: &str) -> String {
+    format!(
+        "sasl.mechanism={mechanism}\nsasl.jaas.config={}\n",
+        jaas(mechanism, user, password, "")
+    )
+}
