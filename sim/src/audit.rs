@@ -47,6 +47,8 @@ pub enum Audit {
     Access,
     /// Creates, changes and deletes a SCRAM user, and logs in. Needs a listener named `SASL` in `listener.security.protocol.map`.
     Credentials,
+    /// Sets broker and group configs, and has a topic created automatically.
+    Defaults,
 }
 
 impl Audit {
@@ -61,6 +63,7 @@ impl Audit {
         Self::ProducerExpiry,
         Self::Topics,
         Self::Credentials,
+        Self::Defaults,
         Self::Groups,
         Self::Cluster,
         Self::Voters,
@@ -84,6 +87,7 @@ impl Audit {
             Self::Sequences => "audit-sequences",
             Self::ProducerExpiry => "audit-producer-expiry",
             Self::Credentials => "audit-credentials",
+            Self::Defaults => "audit-defaults",
             Self::Topics => "audit-topics",
             Self::Groups => "audit-groups",
             Self::Access => "audit-access",

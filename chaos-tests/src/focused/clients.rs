@@ -1,7 +1,7 @@
 //! Focused scenarios for idempotent producers, groups, transactions and compaction.
 
 use seedlog_sim::{
-    disk::Survival,
+    disk::{Damage, Survival},
     group::{Group, MemberFault, Protocol},
     history::Acks,
     plan::{Audit, Fault, Glob, PlannedDiskFault},
@@ -134,6 +134,65 @@ pub(super) fn audits(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
         .producers(slow_producer())
         .group(Group::new("app").members(1, Protocol::Manual))
         .fault_at(stream.within(3_500..=6_000), crash(stream))
+}
+
+/// Files are corrupted after a clean shutdown, so reads and lookups meet the corruption before recovery does.
+pub(super) fn corrupt_files(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut files = vec![
+        "t0-*.index",
+        "t0-*.timeindex",
+        "loop-*.txnindex",
+        "t0-*.index",
+        "t0-*.timeindex",
+    ];
+    files.extend(stream.one_in(2).then_some("t0-*.log"));
+    for (at, file) in (3_000..).step_by(1_200).zip(files) {
+        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero]);
+        scenario = scenario
+            .fault_at(
+                at,
+                Fault::Damage {
+                    node: 0,
+                    damage,
+                    file: Glob::new(file),
+                    down_ms: 10,
+                    clean: true,
+                },
+            )
+            .fault_at(
+                at + 600,
+                Fault::Audit {
+                    audit: Audit::Lookups,
+                    place: 0,
+                },
+            );
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .config("internal.segment.bytes", "20000")
+        .config(
+            "index.interval.bytes",
+            &stream.magnitude(1..=8_000).to_string(),
+        )
+        .producers(Producers::new(1, Acks::All))
+        .processors(1, Processor::V2)
+        .beyond_budget()
+}
+
+/// The offsets topic and a client's topic are created on first use, while a broker restarts.
+pub(super) fn first_use(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    for audit in [Audit::Groups, Audit::Groups, Audit::Defaults] {
+        scenario = scenario.fault_at(stream.within(100..=120), Fault::Audit { audit, place: 0 });
+    }
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .property("offsets.topic.num.partitions", "2")
+        .property("group.initial.rebalance.delay.ms", "100")
+        .property("group.consumer.min.session.timeout.ms", "6000")
+        .property("group.consumer.session.timeout.ms", "6000")
+        .fault_at(stream.within(100..=140), crash(stream))
+        .lasting_ms(5_000)
 }
 
 /// A coordinator loads acknowledged commits that lie above its checkpointed high watermark.

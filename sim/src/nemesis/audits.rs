@@ -60,6 +60,10 @@ pub fn with_audits(mut scenario: Scenario, seed: u64) -> Scenario {
             stream.pick(&targets).place.0,
         );
         scenario = scenario.fault_at(at, Fault::Audit { audit, place });
+        if audit == Audit::Topics {
+            let audit = Audit::Defaults;
+            scenario = scenario.fault_at(at / 2, Fault::Audit { audit, place });
+        }
     }
     scenario = super::flush_intervals::with_flush_intervals(scenario, seed);
     super::compaction::with_compaction(scenario, seed)

@@ -11,6 +11,7 @@ mod access;
 mod cluster;
 mod compaction;
 mod credentials;
+mod defaults;
 mod groups;
 mod moves;
 mod partition;
@@ -120,6 +121,7 @@ impl Auditor {
             Audit::Rebalance => moves::rebalance(self).await,
             Audit::Access => access::run(self).await,
             Audit::Credentials => credentials::run(self).await,
+            Audit::Defaults => defaults::run(self).await,
             Audit::Topics => topics::run(self).await,
             Audit::Voters => voters::run(self).await,
             Audit::Groups => groups::run(self).await,

@@ -1,0 +1,104 @@
+//! Topics that are created on first use, and the configs of brokers and groups.
+//!
+//! Every attempt sets the same harmless values, so a delayed request of an earlier one changes nothing.
+
+use seedlog_core::protocol::{ErrorCode, messages as m};
+
+use super::{
+    Auditor,
+    script::{Connection, Step, equal, only, rejected, succeeded},
+    text, topics,
+};
+
+/// A resource type and name.
+type Resource<'a> = (i8, &'a str);
+
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const GROUP: i8 = 32;
+const INDEX_BYTES: &str = "log.index.size.max.bytes";
+const SESSION: &str = "consumer.session.timeout.ms";
+
+pub(super) async fn run(auditor: &mut Auditor) -> Step {
+    let (broker, name) = (&auditor.any_broker().await?, &auditor.name.clone());
+    let id = &(broker.node + 1).to_string();
+    let settings: [(Resource<'_>, &str, &str); 3] = [
+        ((BROKER, ""), INDEX_BYTES, "9000000"),
+        ((BROKER, id), INDEX_BYTES, "8000000"),
+        ((GROUP, name), SESSION, "50000"),
+    ];
+    for (resource, key, value) in settings {
+        succeeded(set(broker, resource, key, value).await?)?;
+    }
+    rejected(
+        set(broker, (BROKER, id), "node.id", "9").await?,
+        ErrorCode::InvalidRequest,
+        "a read-only config is not changed",
+    )?;
+    rejected(
+        set(broker, (GROUP, name), SESSION, "1").await?,
+        ErrorCode::InvalidConfig,
+        "a group's config stays within the broker's bounds",
+    )?;
+
+    auditor.has_topic = true;
+    let topics = Some(vec![message!(m::MetadataRequestTopic {
+        name: Some(text(name))
+    })]);
+    broker
+        .call(
+            12,
+            &message!(m::MetadataRequestData {
+                topics,
+                allow_auto_topic_creation: true
+            }),
+        )
+        .await?;
+    // A broker applies metadata in order, so with the topic it has the configs.
+    topics::await_partitions(broker, name, 1).await?;
+    for (resource, key, value) in settings {
+        equal(
+            get(broker, resource, key).await?.as_str(),
+            value,
+            "a config has the value that was set",
+        )?;
+    }
+    equal(
+        get(broker, (TOPIC, name), "segment.index.bytes")
+            .await?
+            .as_str(),
+        "8000000",
+        "a topic inherits its broker's config before the cluster's",
+    )
+}
+
+async fn set(
+    broker: &Connection,
+    (resource_type, name): Resource<'_>,
+    key: &str,
+    value: &str,
+) -> Step<i16> {
+    let configs = vec![message!(m::AlterableConfig {
+        name: text(key),
+        value: Some(text(value))
+    })];
+    let resources = vec![message!(m::AlterConfigsResource {
+        resource_type,
+        resource_name: text(name),
+        configs
+    })];
+    let request = message!(m::IncrementalAlterConfigsRequestData { resources });
+    Ok(only(broker.call(1, &request).await?.responses)?.error_code)
+}
+
+async fn get(broker: &Connection, (resource_type, name): Resource<'_>, key: &str) -> Step<String> {
+    let resources = vec![message!(m::DescribeConfigsResource {
+        resource_type,
+        resource_name: text(name),
+        configuration_keys: Some(vec![text(key)])
+    })];
+    let request = message!(m::DescribeConfigsRequestData { resources });
+    let result = only(broker.call(4, &request).await?.results)?;
+    succeeded(result.error_code)?;
+    Ok(only(result.configs)?.value.unwrap_or_default().to_string())
+}
