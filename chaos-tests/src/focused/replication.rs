@@ -2,6 +2,7 @@
 
 use seedlog_sim::{
     disk::Survival,
+    group::{Group, Protocol},
     history::Acks,
     network::{Cut, Ends, Jam},
     plan::{Aim, ClockFault, Decisive, Fault, LinkFault, Order, Trigger},
@@ -44,6 +45,10 @@ fn aimed(at: Aim, fault: Fault) -> Fault {
     }
 }
 
+const fn crash(down_ms: u64) -> Fault {
+    Fault::Crash { node: 0, down_ms }
+}
+
 const fn restart(down_ms: u64) -> Fault {
     Fault::CleanStop { node: 0, down_ms }
 }
@@ -56,9 +61,9 @@ pub(super) const fn power_loss(node: usize, down_ms: u64) -> Fault {
     }
 }
 
-const fn slow_control_plane(by_ms: u64, for_ms: u64) -> Fault {
+const fn slow(listener: u16, by_ms: u64, for_ms: u64) -> Fault {
     Fault::Jam {
-        path: path(Ends::Nodes, Ends::Nodes, CONTROL_PLANE),
+        path: path(Ends::Nodes, Ends::Nodes, listener),
         jam: Jam {
             by_ms,
             bandwidth: 20_000,
@@ -82,7 +87,7 @@ pub(super) fn isr_churn(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         .property(SESSION, "9000")
         .property("broker.heartbeat.interval.ms", "2000")
         .property("replica.socket.timeout.ms", "10000")
-        .fault_at(1, slow_control_plane(stream.within(200..=400), at))
+        .fault_at(1, slow(CONTROL_PLANE, stream.within(200..=400), at))
         .lasting_ms(at)
 }
 
@@ -128,21 +133,34 @@ pub(super) fn divergence(mut scenario: Scenario, stream: &mut Stream) -> Scenari
         at += stream.within(1_000..=3_000);
         scenario = scenario.fault_at(at, aimed(LEADER, restart(50)));
     }
+    // With few records, the logs are often equally long.
+    let pause_ms = if stream.one_in(2) {
+        (200, 600)
+    } else {
+        scenario = scenario.idempotent_producers(Producers {
+            acks: Acks::All,
+            ..producer()
+        });
+        (20, 100)
+    };
     scenario
         .topic("t0", 3, Rule::Durable)
         .replication(2, 2)
         .config("internal.segment.bytes", "1500")
-        .producers(producer())
-        .idempotent_producers(Producers {
-            acks: Acks::All,
+        .producers(Producers {
+            pause_ms,
             ..producer()
         })
         .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, at + 1_000))
         .lasting_ms(at + 3_000)
 }
 
-/// An eligible replica loses its unflushed records, and the leader stops before it has them again.
-pub(super) fn last_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
+/// An eligible replica loses its unflushed records, and the leader may stop before it has them again.
+pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    if !stream.one_in(3) {
+        let at = stream.within(6_000..=9_000);
+        scenario = scenario.fault_at(at, aimed(LEADER, restart(2_000)));
+    }
     let follower = Aim::Follower { place: 0, nth: 0 };
     scenario
         .topic("t0", 1, Rule::Replicated)
@@ -159,7 +177,6 @@ pub(super) fn last_replica(scenario: Scenario, stream: &mut Stream) -> Scenario 
             ),
         )
         .fault_at(1_200, aimed(follower, power_loss(0, 100)))
-        .fault_at(stream.within(6_000..=9_000), aimed(LEADER, restart(2_000)))
         .lasting_ms(12_000)
 }
 
@@ -169,7 +186,7 @@ pub(super) fn stale_metadata(mut scenario: Scenario, stream: &mut Stream) -> Sce
         place: 0,
         nth: stream.index(2),
     };
-    for at in [4_000, 7_000, 9_000] {
+    for at in [5_000, 8_000] {
         scenario = scenario.fault_at(
             at,
             Fault::Ordered {
@@ -189,7 +206,7 @@ pub(super) fn stale_metadata(mut scenario: Scenario, stream: &mut Stream) -> Sce
                 cut(Ends::Nodes, Ends::Node(0), CONTROL_PLANE, 11_000),
             ),
         )
-        .fault_at(1_000, aimed(LEADER, restart(50)))
+        .fault_at(3_000, aimed(LEADER, crash(300)))
         .lasting_ms(12_000)
 }
 
@@ -216,13 +233,9 @@ pub(super) fn zombie_controller(mut scenario: Scenario, stream: &mut Stream) -> 
     scenario
         .topic("t0", 6, Rule::Durable)
         .replication(3, 1)
-        .producers(Producers {
-            count: 2,
-            ..producer()
-        })
-        .property(LAG, "500")
-        .fault_at(500, Fault::Lull { for_ms: 8_000 })
-        .fault_at(8_500, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, 4_000))
+        // Without writes, only the partitions that got a new leader shrink their ISR.
+        .property(LAG, "4500")
+        .fault_at(1_000, cut(Ends::Nodes, Ends::Nodes, DATA_PLANE, 12_000))
         .lasting_ms(13_000)
 }
 
@@ -246,16 +259,73 @@ pub(super) fn catch_up(scenario: Scenario, stream: &mut Stream) -> Scenario {
         .lasting_ms(12_000)
 }
 
+/// Leaders and coordinators crash with writes in flight on slow links.
+pub(super) fn failovers(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
+    scenario = scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .idempotent_producers(Producers::new(1, Acks::All))
+        .readers(1)
+        .group(Group::new("app").members(1, Protocol::Manual));
+    for at in (1_000..12_000).step_by(2_500) {
+        let target = *stream.pick(&[LEADER, scenario.coordinator("app")]);
+        let for_ms = stream.magnitude(10..=1_500);
+        scenario = scenario
+            .fault_at(
+                at,
+                aimed(
+                    target,
+                    cut(Ends::Node(0), Ends::Nodes, DATA_PLANE, for_ms + 1_000),
+                ),
+            )
+            .fault_at(at + for_ms, aimed(target, crash(300)));
+    }
+    scenario
+        .fault_at(1, slow(DATA_PLANE, stream.magnitude(5..=80), 13_000))
+        .lasting_ms(13_000)
+}
+
+/// After a blackout, a leader starts from an old high watermark while a follower is far behind.
+pub(super) fn stale_watermark(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let blackout = Fault::PowerLossAll {
+        down_ms: 100,
+        survival: Survival::Mixed,
+    };
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .producers(producer())
+        .readers(2)
+        .property("replica.high.watermark.checkpoint.interval.ms", "60000")
+        .property("replica.fetch.max.bytes", "200")
+        .fault_at(500, power_loss(stream.index(3), 6_500))
+        .fault_at(7_000, blackout)
+        .fault_at(7_000, slow(DATA_PLANE, stream.within(20..=300), 7_000))
+        .lasting_ms(14_000)
+}
+
 /// Controllers fail in quick succession on a slow network, so votes split and metadata logs diverge.
 pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     for at in (1_000..30_000).step_by(2_000) {
         let millis = stream.magnitude(300..=4_000);
+        let at = at + stream.below(1_000);
         let fault = match stream.below(3) {
             0 => power_loss(0, millis),
             1 => cut(Ends::Node(0), Ends::Nodes, CONTROL_PLANE, 1_000 + millis),
-            _ => cut(Ends::Node(0), Ends::After(1), CONTROL_PLANE, 1_000 + millis),
+            _ => {
+                // One voter misses the controller's last commit.
+                let order = Order::Configure {
+                    place: 0,
+                    name: "retention.ms".to_owned(),
+                    value: (at + 3_600_000).to_string(),
+                };
+                scenario = scenario
+                    .fault_at(at + 1, Fault::Ordered { order })
+                    .fault_at(at + 700, aimed(Aim::Controller, power_loss(0, 2_000)));
+                cut(Ends::Node(0), Ends::After(1), CONTROL_PLANE, 3_000)
+            }
         };
-        scenario = scenario.fault_at(at + stream.below(1_000), aimed(Aim::Controller, fault));
+        scenario = scenario.fault_at(at, aimed(Aim::Controller, fault));
     }
     scenario
         .topic("t0", 1, Rule::Durable)
@@ -263,6 +333,6 @@ pub(super) fn elections(mut scenario: Scenario, stream: &mut Stream) -> Scenario
         .operators(2)
         .property("controller.quorum.election.timeout.ms", "500")
         .property("controller.quorum.fetch.timeout.ms", "1000")
-        .fault_at(1, slow_control_plane(stream.magnitude(1..=150), 30_000))
+        .fault_at(1, slow(CONTROL_PLANE, stream.magnitude(1..=150), 30_000))
         .lasting_ms(30_000)
 }
