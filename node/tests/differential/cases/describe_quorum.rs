@@ -1,4 +1,4 @@
-//! DescribeQuorum.
+//! DescribeQuorum, and the voter changes that even a static Kafka quorum rejects as invalid.
 
 use serde_json::{Value, json};
 
@@ -32,6 +32,13 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
         run.send(API, version, body(&[(METADATA, &[])]));
         run.send(API, version, body(&[]));
     });
+    for api in ["AddRaftVoter", "RemoveRaftVoter"] {
+        cases.every_version(api, "invalid_voter_or_cluster", move |run, version| {
+            for (cluster, id) in [(Some("another"), 2), (None, -1), (None, 2)] {
+                run.send(api, version, json!({ "clusterId": cluster, "voterId": id }));
+            }
+        });
+    }
     cases.one(API, 2, "quorum_asked_for_twice", |run| {
         run.send(API, 2, body(&[(METADATA, &[0, 0])]));
         run.send(API, 2, body(&[(METADATA, &[0]), (METADATA, &[0])]));
