@@ -107,17 +107,30 @@ pub(crate) fn run_bound<M: Machine + 'static>(
         log_dirs = ?config.log_dirs,
         "starting"
     );
-    ground.monitor = Monitor::start(config.bind_http()?).map_err(StartError::Loop)?;
+    ground.monitor = Monitor::logging();
+    let http = config
+        .bind_http()?
+        .map(|listener| {
+            ground
+                .monitor
+                .serve(listener, config.inter_broker_security())
+        })
+        .transpose()
+        .map_err(StartError::Loop)?;
     let machine = make(broker_config, identity, clock.now());
-    serve(
+    let exit = serve(
         ground,
         config.limits.clone(),
         clock,
         machine,
         observer(ready),
         stop,
-    )
-    .map_err(StartError::Loop)
+    );
+    if let Some(thread) = http {
+        // The port must be free before an embedded node restarts.
+        let _ = thread.join();
+    }
+    exit.map_err(StartError::Loop)
 }
 
 /// Returns whether a node serves clients, and where those whom it serves connect.

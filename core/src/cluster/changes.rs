@@ -2,7 +2,7 @@
 
 use super::{Cluster, ClusterEvent};
 use crate::{
-    config::{ConfigKey, broker_key},
+    config::{ConfigKey, broker_key, is_dynamic_store_setting},
     controller::{
         image::{MetadataImage, NO_LEADER, ResourceKind},
         records::{ConfigV1, PartitionChangeV1, Record},
@@ -135,6 +135,7 @@ fn config(image: &MetadataImage, record: &ConfigV1) -> Option<MetadataChange> {
     Some(MetadataChange::BrokerConfig {
         broker: record.resource_name.parse().ok().map(NodeId),
         is_ignored: record.value.is_some()
+            && !is_dynamic_store_setting(&name)
             && !broker_key(&name).is_some_and(ConfigKey::is_applied_dynamically),
         name,
     })

@@ -46,6 +46,14 @@ impl NodeConfig {
                 .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
             settings.insert(name.trim().to_owned(), value.trim().to_owned());
         }
+        for (name, value) in &settings {
+            if matches!(
+                value.trim().as_bytes(),
+                [b'"', .., b'"'] | [b'\'', .., b'\'']
+            ) {
+                notes.push(format!("{name}: the quotes are part of the value"));
+            }
+        }
         let written = log_dir(&settings);
         providers::resolve(&mut settings, &mut problems, &mut notes);
         check_misread_log_dir(&written, &log_dir(&settings), &mut problems);

@@ -27,6 +27,7 @@ pub(super) enum Kind {
     GroupWarning,
     ConnectionClosed,
     RequestDenied,
+    AuthenticationFailed,
 }
 
 impl Kind {
@@ -45,6 +46,7 @@ impl Kind {
         "group_warning",
         "connection_closed",
         "request_denied",
+        "authentication_failed",
     ];
 }
 
@@ -69,6 +71,9 @@ pub(super) fn kind(event: &Event) -> Option<Kind> {
         Event::GroupWarning { .. } => Kind::GroupWarning,
         Event::ConnectionRefused { .. } => Kind::ConnectionClosed,
         Event::RequestDenied { .. } => Kind::RequestDenied,
+        Event::AuthenticationFailed { .. } | Event::PeerLoginFailed { .. } => {
+            Kind::AuthenticationFailed
+        }
         _ => return None,
     })
 }

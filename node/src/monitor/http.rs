@@ -24,6 +24,7 @@ use super::{
     meters::Meters,
     page::Page,
 };
+use crate::client::ClientSecurity;
 
 /// A further connection replaces the oldest, so idle connections cannot lock health checks out.
 const CONNECTIONS_MAX: usize = 16;
@@ -39,7 +40,8 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 pub(super) fn spawn(
     listener: net::TcpListener,
     meters: Arc<Meters>,
-) -> io::Result<mpsc::Receiver<Query>> {
+    security: ClientSecurity,
+) -> io::Result<(mpsc::Receiver<Query>, thread::JoinHandle<()>)> {
     tracing::info!(address = %listener.local_addr()?, "HTTP listener started");
     listener.set_nonblocking(true)?;
     let runtime = runtime::Builder::new_current_thread()
@@ -53,20 +55,23 @@ pub(super) fn spawn(
     let server = Server {
         queries,
         meters,
+        security,
         next_snapshot: Mutex::new(Instant::now()),
     };
-    thread::Builder::new()
+    let thread = thread::Builder::new()
         .name("seedlog-http".to_owned())
         .spawn(move || {
             LocalSet::new().block_on(&runtime, Rc::new(server).accept(listener));
             runtime.shutdown_background();
         })?;
-    Ok(receiver)
+    Ok((receiver, thread))
 }
 
 struct Server {
     queries: mpsc::Sender<Query>,
     meters: Arc<Meters>,
+    /// For lag queries.
+    security: ClientSecurity,
     next_snapshot: Mutex<Instant>,
 }
 
@@ -134,7 +139,8 @@ impl Server {
             "/metrics" => {
                 let snapshot = self.snapshot().await?;
                 let mut lags = Lags::local(&snapshot.status);
-                lags.fetch_high_watermarks(&snapshot.status).await;
+                lags.fetch_high_watermarks(&snapshot.status, &self.security)
+                    .await;
                 let meters = Arc::clone(&self.meters);
                 response(
                     StatusCode::OK,
@@ -150,8 +156,8 @@ impl Server {
             "/" => {
                 let status = self.snapshot().await?.status;
                 let mut lags = Lags::local(&status);
-                lags.fetch_groups(&status).await;
-                lags.fetch_high_watermarks(&status).await;
+                lags.fetch_groups(&status, &self.security).await;
+                lags.fetch_high_watermarks(&status, &self.security).await;
                 response(
                     StatusCode::OK,
                     "text/html; charset=utf-8",

@@ -13,7 +13,7 @@ use seedlog_core::{
     replication::PartitionState,
 };
 
-use crate::client::{Driver, Happening};
+use crate::client::{ClientSecurity, Driver, Happening};
 
 /// An unresponsive broker delays a scrape by this much.
 const TIMEOUT_MS: u64 = 2_000;
@@ -68,13 +68,14 @@ impl Lags {
     }
 
     /// Adds the groups of other coordinators.
-    pub(super) async fn fetch_groups(&mut self, status: &Status) {
+    pub(super) async fn fetch_groups(&mut self, status: &Status, security: &ClientSecurity) {
         let Some(config) = client_config(status).filter(|_| !self.is_complete) else {
             return;
         };
-        let mut driver = Driver::new(
+        let mut driver = Driver::with_security(
             ExtendedAdmin::new(config, TIMEOUT_MS),
             ClientConfig::CONTROL_BYTES_MAX,
+            security,
         );
         let (admin, now) = driver.machine_now();
         admin.call(now, AdminRequest::ListGroups);
@@ -104,7 +105,11 @@ impl Lags {
     }
 
     /// Adds the missing high watermarks. Each leader gets its own call, so that one that is down does not hide the others.
-    pub(super) async fn fetch_high_watermarks(&mut self, status: &Status) {
+    pub(super) async fn fetch_high_watermarks(
+        &mut self,
+        status: &Status,
+        security: &ClientSecurity,
+    ) {
         let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
         for (partition, _) in self.groups.values().flat_map(|group| &group.offsets) {
             if !self.high_watermarks.contains_key(partition)
@@ -120,9 +125,10 @@ impl Lags {
         let Some(config) = client_config(status).filter(|_| calls > 0) else {
             return;
         };
-        let mut driver = Driver::new(
+        let mut driver = Driver::with_security(
             Admin::new(config, TIMEOUT_MS),
             ClientConfig::CONTROL_BYTES_MAX,
+            security,
         );
         for specs in by_leader.into_values() {
             let (admin, now) = driver.machine_now();

@@ -10,7 +10,7 @@ mod lag;
 mod meters;
 mod page;
 
-use std::{io, net::TcpListener, sync::Arc, time::Duration};
+use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
 
 use seedlog_core::{broker::Status, event::Event, ids::ConnectionId, time::Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -19,7 +19,7 @@ use self::{
     event_log::EventLog,
     meters::{Meters, Recorder},
 };
-use crate::files::Space;
+use crate::{client::ClientSecurity, files::Space};
 
 /// The event loop's side of monitoring. The default neither logs nor records.
 #[derive(Debug, Default)]
@@ -46,18 +46,24 @@ pub(crate) struct Snapshot {
 }
 
 impl Monitor {
-    /// Logs events, and serves HTTP on `listener` until the event loop ends.
-    pub(crate) fn start(listener: Option<TcpListener>) -> io::Result<Self> {
-        let mut monitor = Self {
+    pub(crate) fn logging() -> Self {
+        Self {
             log: Some(EventLog::default()),
             ..Self::default()
-        };
-        if let Some(listener) = listener {
-            let meters = Arc::new(Meters::new());
-            monitor.queries = Some(http::spawn(listener, Arc::clone(&meters))?);
-            monitor.recorder = Some(Recorder::new(meters));
         }
-        Ok(monitor)
+    }
+
+    /// Records metrics, and serves HTTP on a thread that ends with the event loop.
+    pub(crate) fn serve(
+        &mut self,
+        listener: TcpListener,
+        security: ClientSecurity,
+    ) -> io::Result<JoinHandle<()>> {
+        let meters = Arc::new(Meters::new());
+        let (queries, thread) = http::spawn(listener, Arc::clone(&meters), security)?;
+        self.queries = Some(queries);
+        self.recorder = Some(Recorder::new(meters));
+        Ok(thread)
     }
 
     pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {

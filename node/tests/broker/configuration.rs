@@ -113,7 +113,7 @@ fn every_encoding_and_line_end_gives_the_same_settings() {
 
 #[test]
 fn variables_configure_a_node_unless_it_has_a_file() {
-    let dir = Dir::new("log.dirs=first\nlog.dirs=from-file\nforged\\nline=1");
+    let dir = Dir::new("log.dirs=first\nlog.dirs=from-file\nforged\\nline='1'");
     assert!(dir.start("start", &[]).unwrap_err().contains("--config"));
     let variables = [
         ("KAFKA_LISTENERS", LOOPBACK),
@@ -137,6 +137,7 @@ fn variables_configure_a_node_unless_it_has_a_file() {
     log += &dir.read("log");
     for warning in [
         "unknown setting a.b_c-d",
+        "the quotes are part of the value",
         "KAFKA_HEAP_OPTS has no effect",
         "CLUSTER_ID has no effect",
         "KAFKA_LOG_DIRS, KAFKA_NODE_ID",

@@ -256,3 +256,26 @@ fn a_burst_of_changes_is_summarised_and_none_goes_uncounted() {
         "{log}"
     );
 }
+
+#[test]
+fn denied_requests_are_logged_and_counted() {
+    let mut node = Node::start(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    );
+    for _ in 0..30 {
+        node.client
+            .call(4, &DescribeLogDirsRequestData::default())
+            .unwrap();
+    }
+    let metrics = node.request("GET /metrics");
+    assert_eq!(
+        value(&metrics, r#"events_total{kind="request_denied"}"#),
+        30.0
+    );
+    node.process.stop();
+    let log = fs::read_to_string(node.site.log()).unwrap();
+    assert!(
+        log.contains("denied request api=DescribeLogDirs") && log.contains("kind=request_denied"),
+        "{log}"
+    );
+}

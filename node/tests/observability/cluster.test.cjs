@@ -40,8 +40,13 @@ function start(node) {
     KAFKA_NODE_ID: node.id,
     KAFKA_PROCESS_ROLES: "broker,controller",
     KAFKA_LISTENERS: `PLAINTEXT://${node.kafka},INTERNAL://${node.internal},CONTROLLER://${node.controller}`,
-    KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: "PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: "PLAINTEXT:PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
     KAFKA_INTER_BROKER_LISTENER_NAME: "INTERNAL",
+    // Lag queries must log in as the broker.
+    KAFKA_SASL_ENABLED_MECHANISMS: "PLAIN",
+    KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL: "PLAIN",
+    KAFKA_LISTENER_NAME_INTERNAL_PLAIN_SASL_JAAS_CONFIG:
+      `org.apache.kafka.common.security.plain.PlainLoginModule required username="node" password="hunter2" user_node="hunter2";`,
     KAFKA_CONTROLLER_LISTENER_NAMES: "CONTROLLER",
     KAFKA_CONTROLLER_QUORUM_VOTERS: nodes.map(({ id, controller }) => `${id}@${controller}`).join(),
     KAFKA_LOG_DIRS: `data-${node.id}`,
@@ -195,5 +200,7 @@ test("a restart and a consumer that catches up clear the alerts", async () => {
   cli("consume -t orders --group billing -n 19500");
   await sees(`sum(seedlog_group_lag{group="billing"})`, 0);
   await sees(`ALERTS{alertname!="SeedlogDiskAlmostFull"}`);
+  const bodies = await Promise.all(["/", "/metrics"].map(async (path) => (await fetch(`http://${nodes[0].http}${path}`)).text()));
+  assert.doesNotMatch([...bodies, ...nodes.map(log)].join(), /hunter2/);
   assert.equal(log(nodes[2]).match(/topic created topic=orders/g).length, 1, "history is not logged again");
 });
