@@ -377,6 +377,30 @@ fn switch_to_replicated_loses_only_what_was_unsynced() {
     );
 }
 
+/// Followers apply `flush.messages` too, so the bound holds whichever replica leads after all machines lose power.
+#[test]
+fn flush_messages_bounds_the_loss_on_every_replica() {
+    let name = "flush_messages_bounds_the_loss_on_every_replica";
+    let scenario = scenario(name, Rule::Replicated)
+        .fault_at(3_000, configure("flush.messages", "20"))
+        .fault_at(
+            6_000,
+            leader(
+                0,
+                Fault::CleanStop {
+                    node: 0,
+                    down_ms: 100,
+                },
+            ),
+        )
+        .fault_at(15_000, lose_all(Survival::Nothing));
+    for report in check(1, &scenario).chunks(1) {
+        assert_eq!(effective(report, "power-loss-all"), 1);
+        let lost = allowed(report, UNSYNCED);
+        assert!(lost < 2 * 20, "two partitions lost {lost} records");
+    }
+}
+
 /// A topic is another one once it is created anew under its name (KIP-516): brokers that were away, or heard nothing of it, put the old log
 /// aside and begin with an empty one, and nobody reads, extends or misses what was the old one's.
 #[test]
