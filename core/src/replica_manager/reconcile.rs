@@ -310,9 +310,7 @@ fn assignment(partition: &PartitionImage, local: NodeId) -> LeaderAssignment {
     LeaderAssignment {
         epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,
-        // A removed replica follows no leader.
-        leader: (partition.leader != NO_LEADER && partition.replicas.contains(&local))
-            .then_some(partition.leader),
+        leader: (partition.leader != NO_LEADER).then_some(partition.leader),
         local,
         replicas: partition.replicas.clone(),
         adding: partition.adding_replicas.len(),

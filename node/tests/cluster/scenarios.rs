@@ -54,7 +54,7 @@ pub(crate) const ALL: [(&str, Scenario); 15] = [
         java::leader_and_coordinator_killed,
     ),
     (
-        "grow, shrink and replace disks",
+        "brokers added and removed and disks replaced",
         elastic::grow_shrink_and_replace_disks,
     ),
     ("reassignment tool", elastic::reassignment_tool),

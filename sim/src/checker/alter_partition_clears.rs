@@ -24,9 +24,12 @@ impl Checker for AlterPartitionClears {
         true
     }
 
-    fn see(&mut self, _ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {
+                for place in ghost.replica_sets.removed_from(*node) {
+                    self.pending.remove(&(*node, place));
+                }
                 for partition in &probe.partitions {
                     let Some(place) = partition.place else {
                         continue;

@@ -31,6 +31,9 @@ impl Checker for CommittedAgreement {
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, disk } if !ghost.is_beyond(*node) => {
+                for place in ghost.replica_sets.removed_from(*node) {
+                    self.agreed.remove(&(*node, place));
+                }
                 for partition in probe.partitions.iter().filter(|p| !p.offline) {
                     if let Some(place) = partition.place {
                         self.compare(ghost, *node, (place, partition), disk, verdict);

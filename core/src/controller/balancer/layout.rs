@@ -174,6 +174,7 @@ impl<'racks> Layout<'racks> {
                 hosted.entry(*broker).or_default().push_back(at);
             }
         }
+        let before = self.replicas.total.clone();
         let mut has_moved = true;
         while std::mem::take(&mut has_moved) {
             let mut exhausted = BTreeSet::new();
@@ -185,6 +186,34 @@ impl<'racks> Layout<'racks> {
                 self.exchange(at, from, to);
                 hosted.entry(to).or_default().push_front(at);
                 has_moved = true;
+            }
+        }
+        // Only then, because this and `level_leaders` could undo each other in every plan.
+        if self.replicas.total != before {
+            self.spread_topic_leaders();
+        }
+    }
+
+    /// Evens out each topic's preferred leaders, so that a new broker does not lead only idle topics.
+    fn spread_topic_leaders(&mut self) {
+        let mut has_moved = true;
+        while std::mem::take(&mut has_moved) {
+            for at in 0..self.assignments.len() {
+                let Assignment {
+                    key: (topic, _),
+                    is_movable,
+                    ..
+                } = self.assignments[at];
+                let pairs = self.handovers_of(at).filter(|(from, to)| {
+                    is_movable && self.brokers.contains(from) && self.brokers.contains(to)
+                });
+                let best = pairs
+                    .map(|(from, to)| (self.leaders.surplus(topic, from, to), from, to))
+                    .max();
+                if let Some((2.., from, to)) = best {
+                    self.exchange(at, from, to);
+                    has_moved = true;
+                }
             }
         }
     }
@@ -211,7 +240,7 @@ impl<'racks> Layout<'racks> {
 
     /// Takes the best of the next partitions whose replica may move. No move concentrates a partition in a rack.
     fn take_best(&self, hosted: &mut VecDeque<usize>, from: NodeId, to: NodeId) -> Option<usize> {
-        let wants_leader = self.leaders.of(from) - self.leaders.of(to) >= 2;
+        let wants_leader = |topic: Uuid| self.leaders.surplus(topic, from, to) >= 2;
         let candidates = hosted.iter().enumerate().filter_map(|(position, at)| {
             let assignment = &self.assignments[*at];
             let rack_gain = self
@@ -223,7 +252,7 @@ impl<'racks> Layout<'racks> {
                 rack_gain,
                 is_free,
                 surplus,
-                (assignment.to[0] == from) == wants_leader,
+                (assignment.to[0] == from) == wants_leader(assignment.key.0),
             );
             (!assignment.to.contains(&to)).then_some((score, position))
         });

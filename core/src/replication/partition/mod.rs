@@ -289,6 +289,7 @@ impl Partition {
         let leader = self.assignment.leader;
         self.state == PartitionState::Closed
             && leader.is_some_and(|leader| leader != self.assignment.local)
+            && self.is_replica(self.assignment.local)
     }
 
     /// Takes up the assigned role, once the log is open: also after a truncation for an earlier leader.
@@ -297,6 +298,7 @@ impl Partition {
             || !self.log.is_open()
             || self.awaits_watermark
             || !matches!(self.role, Role::Idle)
+            || !self.is_replica(self.assignment.local)
         {
             return;
         }
