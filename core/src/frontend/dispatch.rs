@@ -1,10 +1,10 @@
 //! Maps each API to its handler. The match is exhaustive, so an API without a handler does not compile.
 
 use super::{
-    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, authentication,
-    config_resources, delete_records, describe, describe_producers, fetch, find_coordinator,
-    leader_epoch, list_offsets, log_dirs, markers, metadata, produce, producer_ids, quorum,
-    topic_partitions, verification,
+    Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
+    authentication, config_resources, delete_records, describe, describe_producers, fetch,
+    find_coordinator, leader_epoch, list_offsets, log_dirs, markers, metadata, produce,
+    producer_ids, quorum, topic_partitions, verification,
 };
 use crate::{
     controller::{
@@ -111,6 +111,10 @@ impl Frontend {
             | RequestBody::DescribeClientQuotas(_)
             | RequestBody::AlterClientQuotas(_) => {
                 acls::execute(self, services, call, context, body)
+            }
+            RequestBody::AlterReplicaLogDirs(request) => {
+                let response = alter_log_dirs::execute(services, &request);
+                self.answer(services, call, response);
             }
             RequestBody::DescribeLogDirs(request) => {
                 log_dirs::execute(self, services, call, &request);

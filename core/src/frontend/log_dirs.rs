@@ -57,13 +57,8 @@ pub(super) fn execute(
             .with_name(text(name))
             .with_partitions(partitions)
     });
-    let layers = services.cluster.layers();
-    let path = ["log.dirs", "log.dir"]
-        .iter()
-        .find_map(|name| layers.broker_value(name).text)
-        .unwrap_or_default();
     let mut result = DescribeLogDirsResult::default()
-        .with_log_dir(path.into())
+        .with_log_dir(path(services).into())
         .with_topics(topics.collect());
     if let Some((total, usable)) = frontend.volume.filter(|_| call.version >= 4) {
         result.total_bytes = i64::try_from(total).unwrap_or(i64::MAX);
@@ -74,4 +69,12 @@ pub(super) fn execute(
         call,
         DescribeLogDirsResponseData::default().with_results(vec![result]),
     );
+}
+
+pub(super) fn path(services: &Services<'_>) -> String {
+    let layers = services.cluster.layers();
+    ["log.dirs", "log.dir"]
+        .iter()
+        .find_map(|name| layers.broker_value(name).text)
+        .unwrap_or_default()
 }

@@ -29,6 +29,7 @@ use crate::{
 mod acls;
 mod admin;
 mod alter_configs;
+mod alter_log_dirs;
 mod authentication;
 mod authorize;
 mod config_resources;

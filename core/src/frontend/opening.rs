@@ -211,6 +211,7 @@ fn named_slots(
         | RequestBody::UpdateFeatures(_)
         | RequestBody::AlterPartitionReassignments(_)
         | RequestBody::ListPartitionReassignments(_)
+        | RequestBody::AlterReplicaLogDirs(_)
         | RequestBody::UnregisterBroker(_)
         | RequestBody::AddRaftVoter(_)
         | RequestBody::RemoveRaftVoter(_)

@@ -176,6 +176,11 @@ table! {
     AlterConfigs = 33 [0..=2, flexible from 2, Both]
         alter_configs_request::AlterConfigsRequestData => alter_configs_response::AlterConfigsResponseData,
         schema admin::ALTER_CONFIGS;
+    /// Assigns replicas to a broker's log directories.
+    AlterReplicaLogDirs = 34 [1..=2, flexible from 2, Broker]
+        alter_replica_log_dirs_request::AlterReplicaLogDirsRequestData =>
+        alter_replica_log_dirs_response::AlterReplicaLogDirsResponseData,
+        schema admin::ALTER_REPLICA_LOG_DIRS;
     /// Reports the size of each replica on a broker.
     DescribeLogDirs = 35 [1..=5, flexible from 2, Broker]
         describe_log_dirs_request::DescribeLogDirsRequestData =>

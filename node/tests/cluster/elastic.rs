@@ -212,6 +212,7 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
             )
             .finish();
         assert!(output.contains(expected), "{arguments}: {output}");
+        output
     };
     let tool = |replicas: &[i32], arguments: &str, expected: &str| {
         let json = format!(
@@ -221,7 +222,7 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
             &json,
             &format!("--reassignment-json-file FILE {arguments}"),
             expected,
-        );
+        )
     };
     let await_isr = |size: usize| {
         trio.wait_for("the new ISR", || {
@@ -243,7 +244,7 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
     wait_until("the cancelled replica's deletion", || !trio.has_log(4, 0));
 
     let begin = Instant::now();
-    tool(&[4], "--execute --throttle 400000", "Successfully started");
+    let output = tool(&[4], "--execute --throttle 400000", "Successfully started");
     await_isr(1);
     let took = begin.elapsed();
     assert!(
@@ -254,7 +255,15 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
     wait_until("the old replicas' deletion", || {
         (1..=3).all(|id| !trio.has_log(id, 0))
     });
-    tool(&[1, 2, 3], "--execute", "Successfully started");
+    let rollback = output
+        .lines()
+        .find(|line| line.starts_with('{'))
+        .expect("a rollback plan");
+    run(
+        rollback,
+        "--reassignment-json-file FILE --execute",
+        "Successfully started",
+    );
     wait_until("the move back", || !trio.has_log(4, 0));
     await_isr(3);
     assert!(

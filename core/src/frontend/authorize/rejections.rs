@@ -8,7 +8,7 @@ use crate::{
         decide::{acls, client_quotas},
     },
     coordinator::{group_error, transaction_error},
-    frontend::produce::Refusal,
+    frontend::{alter_log_dirs, produce::Refusal},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid, ProduceResponse, ProduceTopicResponse,
         RequestBody as Body, ResponseBody,
@@ -222,6 +222,7 @@ pub(super) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseB
         Body::AlterConfigs(it) => of_controller(AnyRequest::ReplaceConfigs(it), error),
         Body::CreateAcls(it) => of_controller(AnyRequest::CreateAcls(it), error),
         Body::DeleteAcls(it) => of_controller(AnyRequest::DeleteAcls(it), error),
+        Body::AlterReplicaLogDirs(it) => alter_log_dirs::response(&it, |_, _, _| error).into(),
         Body::AlterClientQuotas(it) => of_controller(AnyRequest::AlterClientQuotas(it), error),
 
         Body::AddPartitionsToTxn(_) if version >= 4 => top_level!(AddPartitionsToTxnResponseData),

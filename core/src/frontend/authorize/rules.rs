@@ -224,6 +224,7 @@ impl Check<'_> {
             | Body::ElectLeaders(_)
             | Body::UpdateFeatures(_)
             | Body::AlterPartitionReassignments(_)
+            | Body::AlterReplicaLogDirs(_)
             | Body::UnregisterBroker(_)
             | Body::AddRaftVoter(_)
             | Body::RemoveRaftVoter(_)

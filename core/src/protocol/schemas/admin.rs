@@ -2,8 +2,8 @@
 
 use crate::protocol::{
     messages::{
-        alter_configs_request, describe_log_dirs_request, describe_topic_partitions_request,
-        update_features_request,
+        alter_configs_request, alter_replica_log_dirs_request, describe_log_dirs_request,
+        describe_topic_partitions_request, update_features_request,
     },
     schema::{Kind, Schema, field, structs},
 };
@@ -25,6 +25,24 @@ pub(crate) const ALTER_CONFIGS: Schema = Schema {
             ],
         ),
         field("ValidateOnly", Kind::Int8),
+    ],
+};
+
+pub(crate) const ALTER_REPLICA_LOG_DIRS: Schema = Schema {
+    fields: &[
+        structs::<alter_replica_log_dirs_request::AlterReplicaLogDir>(
+            "Dirs",
+            &[
+                field("Path", Kind::String),
+                structs::<alter_replica_log_dirs_request::AlterReplicaLogDirTopic>(
+                    "Topics",
+                    &[
+                        field("Name", Kind::String),
+                        field("Partitions", Kind::Int32s),
+                    ],
+                ),
+            ],
+        ),
     ],
 };
 

@@ -78,6 +78,7 @@ const RULES: &[(ApiKey, Permissions, Errors)] = rules! {
     ElectLeadersRequestData [ALTER CLUSTER]
     UpdateFeaturesRequestData [ALTER CLUSTER]
     AlterPartitionReassignmentsRequestData [ALTER CLUSTER]
+    AlterReplicaLogDirsRequestData [ALTER CLUSTER]
     UnregisterBrokerRequestData [ALTER CLUSTER]
     AddRaftVoterRequestData [ALTER CLUSTER]
     RemoveRaftVoterRequestData [ALTER CLUSTER]

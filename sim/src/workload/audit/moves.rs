@@ -8,7 +8,10 @@ use seedlog_core::{
     protocol::{
         ErrorCode,
         balancing::{BalanceCommand, BalanceReport},
-        messages::{self as m, alter_partition_reassignments_request as alter},
+        messages::{
+            self as m, alter_partition_reassignments_request as alter,
+            alter_replica_log_dirs_request as dirs,
+        },
     },
 };
 
@@ -28,7 +31,8 @@ pub(super) async fn reassignment(auditor: &mut Auditor) -> Step {
         .collect();
     if auditor.plan.must_complete {
         let replicas = draw_replicas(auditor, &mut brokers);
-        return checked_reassignment(broker, target, replicas).await;
+        checked_reassignment(broker, target, replicas).await?;
+        return log_directory(broker, target).await;
     }
     let first = replicas_of(broker, target).await?;
     succeeded(reassign(broker, target, Some(draw_replicas(auditor, &mut brokers))).await?)?;
@@ -105,6 +109,46 @@ async fn checked_reassignment(broker: &Connection, target: &Target, replicas: Ve
             Ok(replicas_of(broker, target).await? == replicas)
         })
         .await
+}
+
+async fn log_directory(broker: &Connection, target: &Target) -> Step {
+    broker.io.sleep(1_000).await;
+    let described = broker
+        .call(
+            4,
+            &message!(m::DescribeLogDirsRequestData {
+                topics: Some(Vec::new())
+            }),
+        )
+        .await?;
+    let is_replica = replicas_of(broker, target)
+        .await?
+        .contains(&(broker.node as i32 + 1));
+    let own = if is_replica {
+        ErrorCode::None
+    } else {
+        ErrorCode::ReplicaNotAvailable
+    };
+    for (path, expected) in [
+        (only(described.results)?.log_dir, own),
+        (text("/other"), ErrorCode::LogDirNotFound),
+    ] {
+        let topics = vec![message!(dirs::AlterReplicaLogDirTopic {
+            name: text(&target.topic),
+            partitions: vec![target.partition]
+        })];
+        let dirs = vec![message!(dirs::AlterReplicaLogDir { path, topics })];
+        let response = broker
+            .call(2, &message!(m::AlterReplicaLogDirsRequestData { dirs }))
+            .await?;
+        // A removed replica lingers until its flushed offset is reset.
+        let code = only(only(response.results)?.partitions)?.error_code;
+        require(
+            code == expected.code(),
+            &format!("error {code} instead of {expected:?}"),
+        )?;
+    }
+    Ok(())
 }
 
 pub(super) async fn decommission(auditor: &mut Auditor) -> Step {
