@@ -61,6 +61,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x21, "balancing", moves::balancing),
     cluster(0x38, "voter-changes", quorum::voter_changes),
     cluster(0x39, "disk-replacement", quorum::disk_replacement),
+    cluster(0x3a, "metadata-snapshots", quorum::metadata_snapshots),
     single(0x58, "access", access::single),
     cluster(0x59, "cluster-access", access::cluster),
     single(0x5c, "credentials", sasl::credentials),

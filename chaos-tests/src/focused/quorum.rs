@@ -4,7 +4,7 @@ use seedlog_sim::{
     disk::Survival,
     history::Acks,
     network::{Cut, Ends},
-    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Trigger},
+    plan::{Aim, Audit, Fault, Glob, Moment, OpKind, Order, Trigger},
     random::Stream,
     scenario::{CONTROL_PLANE, Producers, Rule, Scenario},
 };
@@ -43,6 +43,62 @@ pub(super) fn disk_replacement(scenario: Scenario, stream: &mut Stream) -> Scena
             down_ms: stream.magnitude(1..=3_000),
         };
         scenario = scenario.fault_at(at + stream.below(2_000), maybe_at_leader(wipe, stream));
+    }
+    scenario
+}
+
+/// Running brokers miss changes of their partitions and learn of them from a snapshot; some lose power while they install it.
+pub(super) fn metadata_snapshots(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let mut scenario = with_faults(scenario.brokers(4), (4, 2), stream).short_metadata_log(150);
+    let recreates = stream.one_in(2);
+    for at in (500..LASTING_MS).step_by(4_000) {
+        let (node, place) = (stream.index(4), stream.index(2));
+        let cut = Cut {
+            from: Ends::Node(node),
+            to: Ends::Nodes,
+            listener: Some(CONTROL_PLANE),
+        };
+        let change = if recreates {
+            Fault::Recreate {
+                place,
+                pause_ms: 50,
+            }
+        } else {
+            Fault::Audit {
+                audit: Audit::Reassignment,
+                place,
+            }
+        };
+        let order = Order::Configure {
+            place,
+            name: "min.insync.replicas".to_owned(),
+            value: stream.within(1..=2).to_string(),
+        };
+        let install = Trigger::Storage {
+            node,
+            kind: *stream.pick(&[OpKind::Rename, OpKind::Remove, OpKind::Open]),
+            file: Glob::new("__cluster_metadata-0/0*"),
+            nth: stream.within(1..=40),
+            moment: Moment::After,
+        };
+        scenario = scenario
+            .fault_at(
+                at,
+                Fault::Cut {
+                    cut,
+                    for_ms: stream.within(1_000..=3_500),
+                },
+            )
+            .fault_at(at + 100, change)
+            .fault_at(at + 600, Fault::Ordered { order })
+            .fault(
+                install,
+                Fault::PowerLoss {
+                    node,
+                    down_ms: 200,
+                    survival: Survival::Scattered,
+                },
+            );
     }
     scenario
 }

@@ -116,7 +116,13 @@ impl Broker {
                 }
             }
             Stopping::Answering { until } => {
-                if self.frontend.executing() == 0 || *until <= now {
+                // Running brokers always have a fetch parked at a dedicated controller.
+                let ignored = if self.config.is_broker() {
+                    0
+                } else {
+                    self.frontend.raft_requests()
+                };
+                if self.frontend.executing() <= ignored || *until <= now {
                     self.close_logs();
                 }
             }

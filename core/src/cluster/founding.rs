@@ -68,7 +68,7 @@ fn voters(config: &ClusterConfig<'_>) -> VoterSet {
     let local = Voter {
         id: config.broker.node_id,
         directory: Some(config.meta.directory_id),
-        endpoints: Addresses::new(config.broker).local_endpoints(config.broker),
+        endpoints: Addresses::local_endpoints(config.broker),
     };
     if config.broker.is_alone() {
         return VoterSet::new([local]);

@@ -40,6 +40,13 @@ impl PeerRequests {
     }
 }
 
+impl Frontend {
+    /// Returns how many of the executing requests are Raft requests, most of them parked fetches.
+    pub(crate) fn raft_requests(&self) -> usize {
+        self.peers.asked.len()
+    }
+}
+
 /// Queues a Raft request for the metadata log.
 pub(super) fn execute(
     frontend: &mut Frontend,

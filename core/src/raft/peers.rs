@@ -190,6 +190,15 @@ impl Raft {
                 self.on_end_reply(cx, from);
                 Ok(())
             }
+            // The leader sends nothing to observers, so only a pre-vote tells it of this one's later epoch.
+            (CallKind::Fetch, ReplyBody::Fetch(_))
+                if error == ErrorCode::UnknownLeaderEpoch
+                    && reply.leader.is_some()
+                    && self.role == (Role::Observer { leader: None }) =>
+            {
+                self.ask_for_vote(cx, from, true);
+                Ok(())
+            }
             (CallKind::Fetch, ReplyBody::Fetch(reply)) => {
                 self.on_fetch_reply(cx, from, error, reply)
             }

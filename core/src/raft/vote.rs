@@ -56,6 +56,14 @@ impl Raft {
     ) {
         let refused = |error| (error, ReplyBody::Vote { granted: false });
         if let Some(error) = self.refuse_candidate(request) {
+            // A non-voter in the epoch of an abandoned election can follow no leader until the quorum has passed that epoch.
+            if error == ErrorCode::InconsistentVoterSet
+                && request.is_pre_vote
+                && request.cluster_id.is_some()
+                && request.epoch > self.epoch
+            {
+                self.become_unattached(cx, request.epoch);
+            }
             let (error, body) = refused(error);
             return self.answer(ticket, error, body);
         }
@@ -111,7 +119,7 @@ impl Raft {
         {
             return Some(ErrorCode::InvalidVoterKey);
         }
-        // A candidate that this replica's log rules out must not even move the epoch. A later log may hold a later voter set.
+        // A candidate that this replica's log rules out gets no vote. A later log may hold a later voter set.
         let may_be_new = request.cluster_id.is_some()
             && request.voter == Some(self.local.key)
             && request.last > self.last_position();
@@ -186,6 +194,10 @@ impl Raft {
         error: ErrorCode,
         granted: bool,
     ) -> Result<(), Refusal> {
+        if !self.is_voter() {
+            self.retry_later(cx, from);
+            return Ok(());
+        }
         let voter = self.voters.get(from).map(super::voters::Voter::key);
         let is_answer = match error {
             ErrorCode::None => true,

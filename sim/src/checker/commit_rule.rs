@@ -63,10 +63,11 @@ impl Checker for CommitRule {
         }
         let holders = self.logs.holders(last);
         if !ghost.is_held_by_majority(now, |node| holders.contains(&node)) {
+            let holders: Vec<usize> = holders.iter().map(|node| node + 1).collect();
             verdict.fail(
                 "a majority of the voters holds durably what is committed",
                 format!(
-                    "node {node} in epoch {}: nodes {holders:?} hold the entry {}..={} of epoch {} up to which it commits",
+                    "node {node} in epoch {}: brokers {holders:?} hold the entry {}..={} of epoch {} up to which it commits",
                     epoch.0, last.base, last.last, last.epoch
                 ),
             );

@@ -55,7 +55,7 @@ impl Addresses {
     pub(in crate::cluster) fn peer_settings(&self, config: &BrokerConfig) -> PeerSettings {
         let servers: Vec<NodeId> = self.bootstrap_servers().map(|(id, _)| *id).collect();
         PeerSettings {
-            endpoints: self.local_endpoints(config),
+            endpoints: Self::local_endpoints(config),
             // Kafka's sample files name one server, which is often left in place next to a voter list.
             witnesses: if servers.len() > 1 {
                 servers.clone()
@@ -68,7 +68,7 @@ impl Addresses {
     }
 
     /// Returns this node's advertised controller listeners. Its entry in a voter list overrides the first.
-    pub(in crate::cluster) fn local_endpoints(&self, config: &BrokerConfig) -> Vec<Endpoint> {
+    pub(in crate::cluster) fn local_endpoints(config: &BrokerConfig) -> Vec<Endpoint> {
         let listeners = config
             .listeners
             .iter()
@@ -80,10 +80,15 @@ impl Addresses {
                 port: listener.advertised_port,
             })
             .collect();
-        if let (Some(first), Some(listed)) =
-            (endpoints.first_mut(), self.fixed.get(&config.node_id))
+        let listed = config
+            .voters
+            .iter()
+            .find(|voter| voter.node_id == config.node_id && voter.port != 0);
+        // A single node never dials its own entry, so nothing keeps that port correct.
+        if let Some((first, listed)) = endpoints.first_mut().zip(listed)
+            && (!config.is_alone() || first.port == listed.port)
         {
-            (first.host, first.port) = (listed.host.to_string(), listed.port);
+            (first.host, first.port) = (listed.host.clone(), listed.port);
         }
         endpoints
     }

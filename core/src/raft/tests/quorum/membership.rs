@@ -1,7 +1,7 @@
 //! Changes of the voter set, at the moments that random runs rarely hit.
 
 use crate::{
-    ids::Uuid,
+    ids::{Epoch, Uuid},
     raft::{Voter, VoterSet, tests::disk::Disk},
 };
 
@@ -118,5 +118,24 @@ fn added_voter_that_lost_its_log_but_kept_its_directory_id_stops_at_every_start(
                 .unwrap()
                 .contains("must not vote again")
         );
+    }
+}
+
+#[test]
+fn removed_voter_or_observer_in_the_epoch_of_an_abandoned_election_follows_again() {
+    for was_voter in [true, false] {
+        let (mut quorum, leader) = settled(5, 3, 1);
+        let (stays, removed) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        let ahead = if was_voter { removed } else { 4 };
+        let abandoned = Epoch(quorum.epoch().0 + 1);
+        quorum.isolate(ahead);
+        quorum.act(ahead, |node, moment| {
+            node.call(moment, |raft, cx| raft.become_unattached(cx, abandoned))
+        });
+        change(&mut quorum, leader, &[leader, stays]);
+        quorum.run(500);
+        quorum.heal();
+        settle(&mut quorum);
+        assert!(quorum.epoch() > abandoned);
     }
 }
