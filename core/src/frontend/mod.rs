@@ -305,7 +305,7 @@ impl Frontend {
     }
 
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
-        self.end_throttles(services.now.instant);
+        self.end_throttles(services);
         produce::on_timeout(self, services);
         markers::on_timeout(self, services);
         authentication::on_timeout(self, services);

@@ -141,8 +141,11 @@ impl Frontend {
         }
     }
 
-    pub(super) fn end_throttles(&mut self, now: Instant) {
-        while let Some(connection) = self.connections.unmute(now) {
+    pub(super) fn end_throttles(&mut self, services: &mut Services<'_>) {
+        while let Some(connection) = self
+            .connections
+            .unmute(services.now.instant, services.outputs)
+        {
             self.make_runnable(connection);
         }
     }

@@ -38,6 +38,9 @@ pub(super) struct Reader<'a> {
 
 /// What one tagged field costs in the wire crate's structs: it is kept twice while it is decoded.
 const TAG_COST_BYTES: u64 = 80;
+/// A four-byte partition index becomes a whole struct in the response. This limits a request to about a million elements.
+const ELEMENT_COST_BYTES_MIN: usize = 64;
+
 /// Elements for which room is made before the first of them is read, as Kafka 4.4 does.
 const PREALLOCATED_ELEMENTS: usize = 1000;
 /// The longest string of Kafka, also where the length field could say more.
@@ -265,7 +268,10 @@ impl<'a> Reader<'a> {
         if wide > self.remaining() as u64 {
             return Err(self.truncated(field, wide));
         }
-        self.charge(field, wide.saturating_mul(element_bytes as u64))?;
+        self.charge(
+            field,
+            wide.saturating_mul(element_bytes.max(ELEMENT_COST_BYTES_MIN) as u64),
+        )?;
         Ok(Some(count))
     }
 

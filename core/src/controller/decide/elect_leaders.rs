@@ -100,7 +100,8 @@ impl Electing<'_> {
 
     fn elect(&mut self, name: &str, partition_id: i32) -> Result<(), ApiError> {
         let Some(topic) = self.image.topic(name) else {
-            return Err(self.unknown(|| format!("No such topic as {name}")));
+            // Each partition repeats the name, and no topic has a longer one.
+            return Err(self.unknown(|| format!("No such topic as {name:.249}")));
         };
         if topic.partition(partition_id).is_none() {
             return Err(self.unknown(|| format!("No such partition as {name}-{partition_id}")));

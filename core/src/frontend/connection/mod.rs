@@ -279,7 +279,7 @@ impl Connections {
         state.backlog.push_back(frame);
         state.account(connection, &mut self.memory, &mut self.total_bytes);
         let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
-        let over = state.over(&self.budget) || is_too_much;
+        let over = state.over(&self.budget) || is_too_much || state.muted_until.is_some();
         if over && !state.paused {
             state.paused = true;
             self.paused.insert(connection);
@@ -452,7 +452,7 @@ impl Connections {
             let Some(state) = self.connections.get_mut(connection) else {
                 return false;
             };
-            if state.over(&half) {
+            if state.over(&half) || state.muted_until.is_some() {
                 return true;
             }
             state.paused = false;

@@ -1,8 +1,11 @@
 //! The state that ACLs and quotas keep on a connection, and that ends with it.
 
+use std::collections::VecDeque;
+
 use super::Connections;
 use crate::{
-    frontend::authorize::ResponseFilter, ids::ConnectionId, request::RequestToken, time::Instant,
+    boundary::Output, frontend::authorize::ResponseFilter, ids::ConnectionId,
+    request::RequestToken, time::Instant,
 };
 
 /// Changes to a response that were decided when its request started.
@@ -44,7 +47,11 @@ impl Connections {
     }
 
     /// Unmutes and returns one connection whose throttle time is over.
-    pub(in crate::frontend) fn unmute(&mut self, now: Instant) -> Option<ConnectionId> {
+    pub(in crate::frontend) fn unmute(
+        &mut self,
+        now: Instant,
+        outputs: &mut VecDeque<Output>,
+    ) -> Option<ConnectionId> {
         self.mute_deadline().filter(|until| *until <= now)?;
         let (_, connection) = self.muted.pop_first()?;
         let state = self
@@ -53,6 +60,10 @@ impl Connections {
             .expect("a muted connection exists");
         state.muted_until = None;
         state.account(connection, &mut self.memory, &mut self.total_bytes);
+        // A throttled client's requests wait in its socket, where they take none of the memory budget.
+        if state.backlog.len() <= 1 {
+            self.resume(outputs);
+        }
         Some(connection)
     }
 
