@@ -1,6 +1,6 @@
 //! Well-formed but abusive requests of every API. The broker must survive each, with CPU time and memory linear in its size.
 //!
-//! `SEEDLOG_ABUSE_SEEDS=FIRST..END` selects other seeds, and `SEEDLOG_ABUSE_API` one API.
+//! `SEEDLOG_ABUSE_SEEDS=FIRST..END` selects other seeds, and `SEEDLOG_ABUSE_API` some APIs.
 
 use std::{env, ops::Range, time::Duration};
 
@@ -79,7 +79,14 @@ fn populated(dir: &Path) -> Node {
     node
 }
 
-fn send(node: &Node, api: ApiKey, seed: u64) -> Result<(), String> {
+fn send(api: ApiKey, style: Style) -> Result<(), String> {
+    let dir = temp_dir();
+    let node = populated(dir.path());
+    let seed = if let Style::Abusive(seed) = style {
+        seed
+    } else {
+        0
+    };
     let served = api.spec().served;
     let version = served.max - (seed % (served.max - served.min + 1) as u64) as i16;
     let is_broker =
@@ -89,13 +96,13 @@ fn send(node: &Node, api: ApiKey, seed: u64) -> Result<(), String> {
     } else {
         Listener::Controller
     };
-    let request = Generator::run(api, version, Style::Abusive(seed), node.topic_ids);
+    let request = Generator::run(api, version, style, node.topic_ids);
     decode_request(
         &request.frame[4..].to_vec().into(),
         &DecodeLimits::new(listener),
     )
     .expect("a well-formed request");
-    let name = format!("{api} v{version}, seed {seed}, {:?}", request.choices);
+    let name = format!("{api} v{version}, seed {seed}, {:?}", request.chosen);
     for user in ["alice", "admin"] {
         let (mut connection, mut bystander) = (
             node.login(listener, user),
@@ -117,9 +124,9 @@ fn send(node: &Node, api: ApiKey, seed: u64) -> Result<(), String> {
         }
         let (cpu, peak) = (meter.cpu(), meter.peak());
         let cpu_max = Duration::from_micros(
-            (150_000 + 50 * request.elements + request.frame.len() / 10) as u64,
+            (150_000 + 30 * request.elements + request.frame.len() / 10) as u64,
         );
-        if cpu > cpu_max || peak > 16 * MIB + 4096 * request.elements + 16 * request.frame.len() {
+        if cpu > cpu_max || peak > 16 * MIB + 2048 * request.elements + 16 * request.frame.len() {
             return Err(format!(
                 "{name}, {user}: {cpu:?} and {} MiB for {} elements in {} bytes",
                 peak / MIB,
@@ -133,20 +140,60 @@ fn send(node: &Node, api: ApiKey, seed: u64) -> Result<(), String> {
 
 #[test]
 fn cost_of_generated_requests_is_linear_in_their_size() {
-    let seeds: Range<u64> = env::var("SEEDLOG_ABUSE_SEEDS").map_or(0..2, |range| {
+    let seeds: Range<u64> = env::var("SEEDLOG_ABUSE_SEEDS").map_or(0..1, |range| {
         let (first, end) = range.split_once("..").expect("FIRST..END");
         first.parse().unwrap()..end.parse().unwrap()
     });
+    check(|_| seeds.clone().map(Style::Abusive).collect());
+}
+
+#[test]
+#[ignore = "takes minutes; the abuse stage runs it"]
+fn no_array_multiplies_a_string_or_takes_quadratic_time() {
+    check(|api| {
+        let possible = Generator::run(
+            api,
+            api.spec().served.max,
+            Style::Valid(0),
+            Default::default(),
+        )
+        .possible;
+        let all = |way| {
+            possible
+                .iter()
+                .copied()
+                .filter(move |choice| choice.2 == way)
+        };
+        let mut styles = Vec::new();
+        for long @ (parent, name, _) in all("long") {
+            let (longer, repeated) = ((parent, name, "longer"), (parent, name, "repeated"));
+            styles.extend([
+                [long; 3],
+                [long, long, repeated],
+                [long, long, longer],
+                [long, longer, repeated],
+            ]);
+            styles.extend(
+                all("padded")
+                    .filter(|padded| padded.0 != name && padded.1 != name)
+                    .map(|padded| [long, long, padded]),
+            );
+        }
+        styles.into_iter().map(Style::Only).collect()
+    });
+}
+
+fn check(styles: impl Fn(ApiKey) -> Vec<Style>) {
     let (mut failures, mut sent) = (Vec::new(), 0);
     for &api in ApiKey::ALL {
-        if env::var("SEEDLOG_ABUSE_API").is_ok_and(|name| name != api.spec().name) {
+        if env::var("SEEDLOG_ABUSE_API")
+            .is_ok_and(|name| !name.split(',').any(|name| name == api.spec().name))
+        {
             continue;
         }
-        for seed in seeds.clone() {
-            let dir = temp_dir();
-            let node = populated(dir.path());
+        for style in styles(api) {
             failures.extend(
-                send(&node, api, seed)
+                send(api, style)
                     .inspect_err(|failure| println!("{failure}"))
                     .err(),
             );

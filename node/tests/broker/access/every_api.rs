@@ -312,6 +312,10 @@ fn each_permission_is_necessary_and_together_they_suffice() {
             }
         }
         node.grant(needs);
+        // Describing a group that has an assignment would also need its topics.
+        if versions[0].api == ApiKey::ConsumerGroupDescribe {
+            node.grant(&[needs[0], (DESCRIBE, TOPIC)]);
+        }
         let newest = versions.last().unwrap();
         assert_eq!(
             newest.denials(&newest.send(&node, Style::Valid(0))),

@@ -1,6 +1,9 @@
 //! Writes well-formed requests of any API from its schema. Field names select values that pass validation.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::{
+    collections::BTreeSet,
+    hash::{DefaultHasher, Hash, Hasher},
+};
 
 use bytes::BufMut;
 use seedlog_core::protocol::{
@@ -66,7 +69,7 @@ const FETCH: &[Field] = &[
     field("RackId", Kind::String).from(11),
 ];
 
-/// The length of an abusive array.
+/// The length of a long array: just below the 10,000 metadata records that one request may write.
 const MANY: usize = 9_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +80,12 @@ pub(super) enum Style {
     Both,
     /// A seed selects long arrays of equal or distinct entries, long strings, nulls and extreme numbers.
     Abusive(u64),
+    /// Valid except for these choices, so that no other error ends the request early.
+    Only([Choice; 3]),
 }
+
+/// A field's parent, its name, and the way in which it is abused.
+pub(super) type Choice = (&'static str, &'static str, &'static str);
 
 /// The position of a value in a request.
 #[derive(Clone, Copy, Default)]
@@ -91,8 +99,8 @@ pub(super) struct Generator {
     pub(super) frame: Vec<u8>,
     /// The number of array elements.
     pub(super) elements: usize,
-    /// The abusive choices, for failure messages.
-    pub(super) choices: Vec<String>,
+    pub(super) possible: BTreeSet<Choice>,
+    pub(super) chosen: BTreeSet<Choice>,
     api: ApiKey,
     version: i16,
     style: Style,
@@ -104,7 +112,8 @@ impl Generator {
         let mut this = Self {
             frame: vec![0; 4],
             elements: 0,
-            choices: Vec::new(),
+            possible: BTreeSet::new(),
+            chosen: BTreeSet::new(),
             api,
             version,
             style,
@@ -132,17 +141,31 @@ impl Generator {
     }
 
     /// With probability `1 / odds`, returns a random number. All entries of an array get the same one.
-    fn abuse(&mut self, name: &str, scope: Scope, choice: &str, odds: u64) -> Option<usize> {
-        let Style::Abusive(seed) = self.style else {
-            return None;
-        };
-        let mut hasher = DefaultHasher::new();
-        (seed, self.api.key(), scope.parent, name, choice).hash(&mut hasher);
-        let hash = Some(hasher.finish()).filter(|hash| hash % odds == 0)?;
-        if self.choices.len() < 12 && !self.choices.contains(&format!("{choice} {name}")) {
-            self.choices.push(format!("{choice} {name}"));
+    fn abuse(
+        &mut self,
+        name: &'static str,
+        scope: Scope,
+        choice: &'static str,
+        odds: u64,
+    ) -> Option<usize> {
+        let choice = (scope.parent, name, choice);
+        if scope.index == 0 {
+            self.possible.insert(choice);
         }
-        Some((hash >> 40) as usize)
+        let number = match self.style {
+            Style::Valid(_) | Style::Both => None,
+            Style::Only(choices) => choices.contains(&choice).then_some(3),
+            Style::Abusive(seed) => {
+                let mut hasher = DefaultHasher::new();
+                (seed, self.api.key(), choice).hash(&mut hasher);
+                hasher
+                    .finish()
+                    .is_multiple_of(odds)
+                    .then(|| (hasher.finish() >> 40) as usize)
+            }
+        }?;
+        self.chosen.insert(choice);
+        Some(number)
     }
 
     fn fields(&mut self, fields: &[Field], scope: Scope) {
@@ -210,7 +233,9 @@ impl Generator {
                     },
                 );
             }
-            _ if is_null => return self.length(-1, 4),
+            _ if is_null && self.abuse(name, scope, "long", 2).is_none() => {
+                return self.length(-1, 4);
+            }
             Kind::Bytes => return self.bytes(name, scope),
             Kind::Int8s => Kind::Int8,
             Kind::Int32s => Kind::Int32,
@@ -233,7 +258,8 @@ impl Generator {
                     | (ApiKey::ConsumerGroupHeartbeat, "TopicPartitions")
             );
         let count = if is_long {
-            MANY
+            self.abuse(name, scope, "longer", 16)
+                .map_or(MANY, |_| 8 * MANY)
         } else if is_optional || self.abuse(name, scope, "empty", 10).is_some() {
             0
         } else {
@@ -256,7 +282,7 @@ impl Generator {
         }
     }
 
-    fn number(&mut self, name: &str, width: usize, scope: Scope) {
+    fn number(&mut self, name: &'static str, width: usize, scope: Scope) {
         let distinct = if scope.is_in_long_array {
             scope.index as i64
         } else {
@@ -306,7 +332,7 @@ impl Generator {
         self.frame.put_int(value, width);
     }
 
-    fn string(&mut self, name: &str, scope: Scope) {
+    fn string(&mut self, name: &'static str, scope: Scope) {
         let numbered = |names: [&str; 2]| names[0].replace('0', &scope.index.to_string());
         let mut text = match (scope.parent, name) {
             ("Configs", "Name")
@@ -316,6 +342,7 @@ impl Generator {
             }
             (_, "TopicName") if scope.parent != "Cursor" => "__cluster_metadata".to_owned(),
             (_, "Value") => "1000000000".to_owned(),
+            (_, "CommittedMetadata") => "m".repeat(if scope.is_in_long_array { 1 } else { 4000 }),
             (_, "EntityType") => "user".to_owned(),
             ("Ops", "Key") => "producer_byte_rate".to_owned(),
             (_, "Principal" | "PrincipalFilter") => "User:other".to_owned(),
@@ -339,7 +366,7 @@ impl Generator {
         self.frame.put_slice(text.as_bytes());
     }
 
-    fn bytes(&mut self, name: &str, scope: Scope) {
+    fn bytes(&mut self, name: &'static str, scope: Scope) {
         let is_long = !scope.is_in_long_array && self.abuse(name, scope, "long", 3).is_some();
         let mut bytes = vec![0; if is_long { 500_000 } else { 32 }];
         if name == "Records" {

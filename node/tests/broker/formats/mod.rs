@@ -3,6 +3,8 @@
 //! `level-1.tar.gz` was written by commit 22da387. Archives are never regenerated. To add one for a new level, extend `populate`, then run
 //! `SEEDLOG_FIXTURE=$PWD/node/tests/broker/formats/level-N.tar.gz cargo test --test broker formats::this_build`.
 
+mod level_3;
+
 use std::{
     env, fs,
     io::Write as _,
@@ -61,13 +63,17 @@ fn this_build_opens_what_it_wrote() {
         // The single brokers also write metadata snapshots.
         let site = Site::standalone(
             &dir,
-            "metadata.log.max.record.bytes.between.snapshots=1024\noffsets.topic.num.partitions=2\n",
+            &format!(
+                "metadata.log.max.record.bytes.between.snapshots=1024\noffsets.topic.num.partitions=2\n{}",
+                level_3::SETTINGS
+            ),
         );
         let process = if brokers == 1 {
             site.start()
         } else {
             dev(&dir, brokers)
         };
+        level_3::populate(process.address(), brokers);
         populate(process.address(), brokers);
         fs::write(dir.join("expected.txt"), observe(process.address())).unwrap();
         if is_killed {
@@ -111,17 +117,21 @@ fn dev(dir: &Path, brokers: i16) -> Process {
     Process::dev(&dir.join("data"), &["--brokers", &brokers.to_string()], log)
 }
 
-/// Connects to a partition's leader once all replicas are in the ISR and it serves offsets.
 fn leader(address: SocketAddr, partition: i32) -> Connection {
+    leader_of(TOPIC, address, partition)
+}
+
+/// Connects to a partition's leader once all replicas are in the ISR and it serves offsets.
+fn leader_of(topic: &str, address: SocketAddr, partition: i32) -> Connection {
     eventually("a leader", || {
-        let found = seedlog_test_support::trio::places_of(TOPIC, address).ok()?;
+        let found = seedlog_test_support::trio::places_of(topic, address).ok()?;
         let state = found
             .partitions
             .get(&partition)
             .filter(|state| state.in_sync.len() == state.replicas.len())?;
         let port = *found.brokers.get(&state.leader?)?;
         let mut connection = Connection::open((Ipv4Addr::LOCALHOST, port).into()).ok()?;
-        (connection.offset_at(TOPIC, partition, -1).ok()?.0 == 0).then_some(connection)
+        (connection.offset_at(topic, partition, -1).ok()?.0 == 0).then_some(connection)
     })
 }
 
@@ -293,6 +303,9 @@ fn verify(root: &Path, level: u16) {
                 produce(address, partition, &Batch::of(&[vec![1]], TIME)),
                 end
             );
+        }
+        if level >= 3 {
+            level_3::verify(process, &dir, brokers);
         }
     }
 }
