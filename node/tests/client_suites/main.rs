@@ -5,7 +5,7 @@
 
 mod suites;
 
-use std::{env, path::Path, process::ExitCode, sync::Mutex, thread, time::Instant};
+use std::{env, fs, path::Path, process::ExitCode, sync::Mutex, thread, time::Instant};
 
 use seedlog_test_support::{paths, tools, trio::Trio};
 
@@ -13,9 +13,6 @@ use crate::suites::{Case, Outcome};
 
 /// The tests mostly wait.
 const PARALLEL: usize = 6;
-
-const SETTINGS: &str = "num.partitions=4\noffsets.topic.num.partitions=5\ntransaction.state.log.num.partitions=5\n\
-    authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
 
 fn main() -> ExitCode {
     let (kafka, filters): (Vec<String>, Vec<String>) = env::args()
@@ -30,8 +27,10 @@ fn main() -> ExitCode {
         let work = paths::target()
             .join("tmp/client-suites")
             .join(&cases[0].cluster);
+        let file = paths::workspace().join("node/tests/client_suites/server.properties");
+        let settings = fs::read_to_string(file).expect("the file is in the repository");
         let settings = format!(
-            "{SETTINGS}auto.create.topics.enable={}\n",
+            "{settings}auto.create.topics.enable={}\n",
             cases[0].auto_creates_topics()
         );
         let mut trio = Trio::with(&work, 9000, None, &settings);
