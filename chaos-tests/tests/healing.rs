@@ -7,7 +7,7 @@ use seedlog_sim::{
     disk::{Damage, Survival},
     history::Acks,
     network::{Cut, Ends},
-    plan::{Aim, Fault, Glob, LinkFault},
+    plan::{Aim, Fault, Glob, LinkFault, Order},
     random::Streams,
     scenario::{Producers, Rule, Scenario},
     workload::{Producer, ProducerProfile},
@@ -180,6 +180,10 @@ fn resets_refusals_and_one_way_links_alone_cause_no_election() {
     for seed in seeds(1) {
         assert_eq!(elections(seed, |round| vec![reset(round % 3)]), (0, 0));
         assert_eq!(
+            elections(seed, |_| vec![aimed(Aim::Controller, reset(0))]),
+            (0, 0)
+        );
+        assert_eq!(
             elections(seed, |round| vec![refuse(round % 3, 2_000)]),
             (0, 0)
         );
@@ -249,6 +253,30 @@ fn replicas_that_are_lost_in_turn_are_fetched_again() {
             .flat_map(|report| report.findings.allowed.keys())
             .all(|what| !what.contains("record"))
     );
+}
+
+/// The corruption survives a clean restart unnoticed. The replica leads again when the final read hits it.
+#[test]
+fn leader_that_reads_corruption_hands_over_and_is_repaired() {
+    let file = Glob::new("orders-0/00000000000000000000.log");
+    let fault = Fault::Damage {
+        node: 0,
+        damage: Damage::Zero,
+        file,
+        down_ms: 100,
+        clean: true,
+    };
+    let scenario = scenario("leader_that_reads_corruption_hands_over_and_is_repaired", 3)
+        .config("segment.ms", "500")
+        .fault_at(4_000, aimed(Aim::Leader { place: 0 }, fault))
+        .fault_at(
+            12_000,
+            Fault::Ordered {
+                order: Order::ElectPreferred { place: 0 },
+            },
+        );
+    let reports = check(1, &scenario);
+    assert_eq!(events(&reports, "replica-set-aside"), reports.len() as u64);
 }
 
 #[test]

@@ -99,7 +99,10 @@ fn leader_crash_loses_nothing_that_all_acknowledged() {
         |s, time| s.fault_at(time * 6_000, leader(0, crash(3_000))),
     );
     let reports = check(1, &scenario);
-    assert!(leaders_changed(&reports) > 0);
+    assert!(
+        events(&reports, "became-leader") >= 2 + 4,
+        "one election per crash"
+    );
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
@@ -636,5 +639,8 @@ fn follower_reads_survive_a_failover() {
         |s, time| s.fault_at(time * 8_000, leader(1, crash(3_000))),
     );
     let reports = check(1, &scenario);
-    assert!(leaders_changed(&reports) > 0);
+    assert!(
+        events(&reports, "became-leader") >= 2 + 3,
+        "one election per crash"
+    );
 }

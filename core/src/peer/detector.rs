@@ -22,8 +22,8 @@ use crate::{
 /// Keeps the connection ids apart from those of the broker's other links.
 const FIRST_CONNECTION: u64 = 1 << 41;
 const CONNECT_TIMEOUT_MS: u64 = 10_000;
-/// A connection is replaced before the peer or a NAT drops it as idle.
-const RENEW_MS: u64 = 180_000;
+/// A connection is replaced before a TLS or SASL listener closes it as unauthenticated.
+const RENEW_MS: u64 = 8_000;
 /// A connection that lasts this long resets the back-off.
 const STABLE_MS: u64 = 1_000;
 /// A dying process may still accept a connection, because its sockets close one by one.

@@ -33,6 +33,9 @@ pub(super) const FETCH_BYTES: u32 = 8 * 1024 * 1024;
 pub(super) struct Following {
     /// Whether the leader has answered a fetch.
     pub(super) has_fetched: bool,
+    /// Whether the last fetch was lost. The next one does not wait, or connections that break more often than a long poll ends
+    /// would depose a live leader.
+    pub(super) is_retry: bool,
     /// The leader's high watermark, told with an answer that showed this copy to be the leader's.
     pub(super) high_watermark: Option<Offset>,
     /// The snapshot being fetched.
@@ -78,6 +81,11 @@ impl Raft {
             return self.send(cx, leader, CallKind::FetchSnapshot, request);
         }
         let wait = FETCH_WAIT_MS.min(self.config.fetch_timeout_ms / 2);
+        let wait = if std::mem::take(&mut self.following.is_retry) {
+            0
+        } else {
+            wait
+        };
         let request = self.fetch_request(wait);
         self.send(cx, leader, CallKind::Fetch, request);
     }

@@ -242,6 +242,7 @@ impl Raft {
 
     /// A call was not answered: it is made again after a pause, if the role still wants it.
     pub(super) fn on_silence(&mut self, cx: &RaftContext<'_>, call: Call) {
+        self.following.is_retry |= call.kind == CallKind::Fetch;
         self.retry_later(cx, call.to);
     }
 

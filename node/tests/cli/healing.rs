@@ -11,7 +11,7 @@ use std::{
 use seedlog_test_support::{
     broker::Site,
     paths::{binary, temp_dir},
-    raw::{Batch, Connection},
+    raw::Connection,
     trio::{TOPIC, Trio},
 };
 
@@ -164,10 +164,9 @@ fn last_replica_is_offline_until_its_loss_is_accepted() {
 
     let broker = site.start();
     await_offline_count(&address, 2);
-    // A log that was closed cleanly is verified when it is used.
-    let batch = Batch::of(&[b"rejected".to_vec()], 0);
-    let produced = Connection::to(site.address()).produce("corrupt", 1, &[(0, batch.bytes)]);
-    assert_ne!(produced.unwrap()[0].error, 0);
+    // A log that was closed cleanly is verified when it is read.
+    let fetched = Connection::to(site.address()).fetch("corrupt", 0, 5, 0);
+    assert_ne!(fetched.unwrap().error, 0);
     await_offline_count(&address, 3);
     for (arguments, error) in [
         ("-t corrupt -p 0 --accept-data-loss", "in use"),

@@ -6,6 +6,7 @@ mod configs;
 mod elections;
 mod features;
 mod reassignments;
+mod replica_dirs;
 mod topics;
 
 use rand::SeedableRng;

@@ -1,5 +1,6 @@
 use super::*;
 use crate::controller::{
+    Evidence,
     image::NO_LEADER,
     messages::{AlterPartitionRequestData, alter_partition_request as asked},
     records::NoOpV1,
@@ -76,6 +77,23 @@ fn new_incarnation_waits_for_the_session_of_the_one_that_lives() {
     );
     // It has not been heard of yet, so it may be dead already.
     assert_eq!(quorum.register(&registration_of(2, 9)).error_code, 0);
+}
+
+#[test]
+fn evidence_applies_to_one_incarnation_and_a_reset_admits_only_the_same_node() {
+    let (mut quorum, [_, two, _]) = three(1);
+    quorum
+        .controller
+        .on_broker_failure(quorum.now, NodeId(2), two - 1, Evidence::Dead);
+    quorum
+        .controller
+        .on_broker_failure(quorum.now, NodeId(2), two, Evidence::Reset);
+    let mut restarted = registration_of(2, 8);
+    restarted.log_dirs = vec![crate::ids::Uuid([77; 16]).into()];
+    assert_eq!(quorum.register(&restarted).error_code, 101);
+    assert!(!broker(&quorum, 2).fenced);
+    restarted.log_dirs = registration_of(2, 12).log_dirs;
+    assert_eq!(quorum.register(&restarted).error_code, 0);
 }
 
 #[test]

@@ -17,6 +17,17 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     registrations(cases);
     heartbeats(cases);
     alterations(cases);
+    cases.every_version(
+        "AssignReplicasToDirs",
+        "stale_broker_epoch",
+        |run, version| {
+            for node in [1, 2] {
+                let body = json!({ "brokerId": 1, "brokerEpoch": -1, "directories": [] });
+                run.at_controller(node)
+                    .send("AssignReplicasToDirs", version, body);
+            }
+        },
+    );
 }
 
 fn registrations(cases: &mut Cases<'_>) {
