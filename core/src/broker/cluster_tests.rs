@@ -135,6 +135,14 @@ impl Net {
         }
     }
 
+    /// Closes no connection, so the node stays in the ISR until its session expires.
+    pub(super) fn power_off(&mut self, at: usize) {
+        for (other, connection) in std::mem::take(&mut self.nodes[at].links).into_values() {
+            self.nodes[other].links.remove(&connection);
+        }
+        self.kill(at);
+    }
+
     pub(super) fn kill(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         node.broker = None;

@@ -288,7 +288,7 @@ fn register(host: &mut Host, listener: &str) -> i64 {
         .with_host(text("elsewhere"))
         .with_port(9_094);
     let features = [
-        (METADATA_VERSION, 1, 2),
+        (METADATA_VERSION, 1, 3),
         ("group.version", 0, 1),
         ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),

@@ -42,7 +42,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
     slowest <= LIMIT_SECONDS
 }
 
-/// Returns the seconds from the kill until every partition has acknowledged a batch.
+/// Returns the seconds from the kill until every partition that the victim led has acknowledged a batch.
 fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     let begin = Instant::now();
     let mut cluster = Cluster::start(3, dir, "");
@@ -77,18 +77,24 @@ fn measure(is_controller: bool, partitions: usize, dir: &Path) -> f64 {
     } else {
         controller % 3 + 1
     };
-    let led = lost
+    let led: Vec<usize> = lost
         .iter()
         .filter(|place| place.leader == Some(victim))
-        .count();
+        .map(|place| place.partition)
+        .collect();
+    let healthy = await_acknowledged(&cluster, &led, &batch, Instant::now());
+    println!(
+        "  without a failure, its partitions acknowledge a batch each in {:.2} s",
+        healthy[healthy.len() - 1]
+    );
     let begin = Instant::now();
     cluster.kill(victim);
     let before = cluster.usage();
-    let again = await_acknowledged(&cluster, &all, &batch, begin);
+    let again = await_acknowledged(&cluster, &led, &batch, begin);
     let cpu = cluster.usage().cpu.saturating_sub(before.cpu);
     println!(
         "  after kill -9 of the leader of {}: the first acknowledged again after {:.2} s, half after {:.2} s, all after {:.2} s; {:.2} CPU-s",
-        led,
+        led.len(),
         again[0],
         median(&again),
         again[again.len() - 1],

@@ -91,6 +91,10 @@ fn judge(
         );
         return;
     }
+    // Its report may still be on the way. It fails the check above if it serves as the leader.
+    if leader.is_some_and(|elected| ghost.is_corrupt_on(elected, place)) {
+        return verdict.allow("corrupt replica elected before its report arrived");
+    }
     let committed = ghost.committed_end(place);
     let end = leader.and_then(|elected| ghost.log_end(elected, place));
     if end.unwrap_or_default() < committed {

@@ -32,6 +32,10 @@ impl Ghost {
         }
     }
 
+    pub(crate) fn is_corrupt_on(&self, node: usize, place: Place) -> bool {
+        self.known[place.0].damaged.contains(&node)
+    }
+
     /// A corrupt replica counts as lost as a whole, because a repair discards all of it.
     pub(super) fn lose_replica(&mut self, at: SimTime, node: usize, place: Place) {
         let known = &mut self.known[place.0];

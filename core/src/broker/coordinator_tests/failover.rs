@@ -146,7 +146,7 @@ fn every_broker_creates_the_offsets_topic_with_its_own_settings() {
 #[test]
 fn resignation_fails_a_commit_that_waits_for_a_follower() {
     let (mut net, at) = cluster();
-    net.kill((at + 1) % 3);
+    net.power_off((at + 1) % 3);
     net.feed(at, Input::Stop);
     let log_ends = |net: &Net, node: usize| -> i64 {
         let probe = net.nodes[node].broker.as_ref().unwrap().probe();

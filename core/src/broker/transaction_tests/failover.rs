@@ -18,7 +18,7 @@ fn prepared_transaction_completes_after_its_leader_and_coordinator_fail() {
         net.run(100, |_| false);
         let producer = (&mut net, coordinator).init(name);
         assert_eq!((&mut net, leader).write(V2, producer, 0), Ok(0));
-        net.kill(leader);
+        net.power_off(leader);
         // The decision is in the coordinator's log, but waits for the dead follower.
         assert_eq!(
             (&mut net, coordinator).end(V2, producer, is_commit),

@@ -78,9 +78,9 @@ impl Partition {
                 }
             }
             ErrorCode::OffsetOutOfRange => self.set_stage(Stage::LeaderEnd),
-            ErrorCode::UnknownLeaderEpoch | ErrorCode::NotLeaderOrFollower => {
-                self.await_leader(log)
-            }
+            ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::NotLeaderOrFollower => self.await_leader(log),
             // The leader is ahead in metadata, moves, or has trouble: ask again after a while.
             _ => self.pause_following(log),
         }

@@ -229,7 +229,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
     let feature = |name| BrokerFeature {
         name: wire_string(name),
         min_supported_version: 0,
-        max_supported_version: 2,
+        max_supported_version: 3,
         ..BrokerFeature::default()
     };
     BrokerRegistrationRequestData {
