@@ -13,6 +13,15 @@ pub mod pages {
 
     #[doc = include_str!("src/testing/simulator.md")]
     pub struct Simulator;
+
+    #[doc = include_str!("src/testing/kit.md")]
+    pub struct Kit;
+
+    #[doc = include_str!("src/testing/embedded.md")]
+    pub struct Embedded;
+
+    #[doc = include_str!("src/reference/rust-client.md")]
+    pub struct RustClient;
 }
 
 #[cfg(test)]
