@@ -2,9 +2,10 @@
 
 use std::{cell::RefCell, rc::Rc, time::Duration};
 
+use seedlog_core::planted::{Planted, PlantedSet};
 use seedlog_sim::{
     group::{Group, Protocol},
-    kit::{Client, Error, Record, Sim, Simulation, TestResult},
+    kit::{Client, Error, Record, Sim, Simulation, TestResult, Topic},
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -89,6 +90,27 @@ fn group_rebalances_around_a_partitioned_member() {
         sim.heal();
         assert_readers(["a", "b"]).await
     });
+}
+
+/// The checkers watch the test's topics too. A body without assertions still fails with a broker that ignores `min.insync.replicas`.
+#[test]
+fn checkers_catch_a_commit_below_min_isr() {
+    let body = async |sim: Sim| -> TestResult {
+        sim.kill_leader("orders", 0).await;
+        sim.client()
+            .with("acks", 1)
+            .producer()?
+            .send(Record::new("orders", "tea"))
+            .await?;
+        sim.sleep(SECOND).await;
+        Ok(())
+    };
+    let simulation = orders(1).topic_with(Topic::new("orders", 1).config("min.insync.replicas", 3));
+    simulation.check(body);
+    let buggy = simulation.scenario(|scenario| scenario.planted(PlantedSet::only(Planted::B05)));
+    let report = buggy.run(body).map(drop).unwrap_err().to_string();
+    println!("{report}");
+    assert!(report.contains("FAILED MinIsrCommit") && report.contains("orders-0"));
 }
 
 fn orders(partitions: i32) -> Simulation {

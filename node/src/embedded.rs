@@ -191,7 +191,10 @@ fn config(
         if brokers < 3 { "1" } else { "2" },
     );
     let listeners = format!("PLAINTEXT://{HOST}:0,CONTROLLER://{HOST}:0");
+    // No voter campaigns before its first election timeout, so one gets a short one.
+    let election_ms = if id == "1" { "150" } else { "1000" };
     let defaults = [
+        ("controller.quorum.election.timeout.ms", election_ms),
         ("process.roles", "broker,controller"),
         ("node.id", &id),
         ("listeners", &listeners),

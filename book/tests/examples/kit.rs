@@ -41,7 +41,7 @@ fn hang_says_what_each_process_waits_for() {
         "the test waits for \"idle\" to finish",
         "idle waits for Consumer::recv (group \"g\", topics [\"orders\"], at [orders-0@0, orders-1@0])",
         "deadlocked waits outside the client",
-        "the last: no database",
+        "last error (of 10): no database",
         "replay: SEEDLOG_SEED=",
     ];
     assert_fails(small().time_limit(10 * SECOND), &expected, async |sim| {

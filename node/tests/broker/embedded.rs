@@ -1,9 +1,9 @@
 //! The embedded cluster.
 
-use std::net::TcpStream;
+use std::{net::TcpStream, time::Duration};
 
 use seedlog::{
-    client::{Record, connect},
+    client::{ClientSecurity, Error, Record, connect, connect_with},
     embedded::Cluster,
 };
 
@@ -21,6 +21,12 @@ async fn records_survive_the_kill_of_every_broker_and_drop_cleans_up() {
             bootstrap
                 .split(',')
                 .all(|address| TcpStream::connect(address).is_err())
+        );
+        assert!(
+            !cluster
+                .directory()
+                .join("broker-1/.kafka_cleanshutdown")
+                .exists()
         );
         let admin = client.with("default.api.timeout.ms", 500).admin().unwrap();
         let error = admin.topics().await.unwrap_err().to_string();
@@ -64,4 +70,73 @@ fn misuse_is_named() {
             .to_string()
             .contains("needs a port")
     );
+}
+
+#[tokio::test]
+async fn close_flushes_more_unacknowledged_bytes_than_the_buffers_hold() {
+    let cluster = Cluster::start(1).unwrap();
+    let client = connect(&cluster.bootstrap()).unwrap();
+    let (admin, producer) = (
+        client.admin().unwrap(),
+        client.with("acks", 0).producer().unwrap(),
+    );
+    client
+        .producer()
+        .unwrap()
+        .send(Record::new("t", "first"))
+        .await
+        .unwrap();
+    producer
+        .send_all(vec![Record::new("t", vec![7; 1_000_000]); 80])
+        .await
+        .unwrap();
+    producer.close().await.unwrap();
+    let stored = async {
+        while admin.end_offsets("t").await.unwrap()[&0] < 81 {
+            client.sleep(Duration::from_millis(20)).await;
+        }
+    };
+    assert!(
+        client
+            .timeout(Duration::from_secs(60), stored)
+            .await
+            .is_some()
+    );
+}
+
+#[tokio::test]
+async fn wrong_password_closes_the_client() {
+    let properties = [
+        (
+            "listener.security.protocol.map",
+            "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        ),
+        ("inter.broker.listener.name", "PLAINTEXT"),
+        ("sasl.enabled.mechanisms", "PLAIN"),
+        ("sasl.mechanism.inter.broker.protocol", "PLAIN"),
+        (
+            "listener.name.plaintext.plain.sasl.jaas.config",
+            &jaas("right"),
+        ),
+    ];
+    let cluster = Cluster::start_with(1, &properties).unwrap();
+    let send = async |password: &str| {
+        let security = ClientSecurity::from_properties([
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.jaas.config", &jaas(password)),
+        ]);
+        connect_with(&cluster.bootstrap(), &security.unwrap())?
+            .producer()?
+            .send(Record::new("t", "a"))
+            .await
+    };
+    assert_eq!(send("right").await.unwrap().offset, Some(0));
+    let result = send("wrong").await;
+    assert!(matches!(result, Err(Error::Closed(_))), "{result:?}");
+}
+
+fn jaas(password: &str) -> String {
+    let module = "org.apache.kafka.common.security.plain.PlainLoginModule";
+    format!(r#"{module} required username="u" password="{password}" user_u="right";"#)
 }

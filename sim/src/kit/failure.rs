@@ -39,10 +39,14 @@ impl Failure {
             }
         )?;
         for fault in &self.execution.faults {
-            let origin = fault
-                .number
-                .map_or_else(|| "test".to_owned(), |number| format!("#{number}"));
-            writeln!(f, "{} {origin:>4} {}", fault.at, fault.text)?;
+            let number = fault.number.map(|number| format!(" (#{number})"));
+            writeln!(
+                f,
+                "{} {}{}",
+                fault.at,
+                fault.text,
+                number.unwrap_or_default()
+            )?;
         }
         Ok(())
     }

@@ -123,6 +123,7 @@ impl World {
         if drawn.is_some() && self.is_in_effect(action) {
             return;
         }
+        self.partitions.extend(self.cluster.known_partitions());
         let (actor, mut text) = self.describe(action);
         if let Some(Drawn { for_ms, .. }) = drawn {
             text += &format!(" for {:?}", Duration::from_millis(for_ms));

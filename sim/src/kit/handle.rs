@@ -290,7 +290,7 @@ fn find_application(name: &str) -> Result<usize, Vec<String>> {
 
 #[track_caller]
 fn known_partition(topic: &str, partition: i32) -> TopicPartition {
-    let known = world::with(|world| world.cluster.known_partitions());
+    let known = world::with(|world| &world.cluster.known_partitions() | &world.partitions);
     let last: BTreeMap<&str, i32> = known
         .iter()
         .map(|known| (known.topic.as_str(), known.partition))

@@ -189,7 +189,7 @@ impl Process {
             () => format!("waits for {}", waits.join(" and ")),
         };
         if let (count @ 1.., last) = &self.errors {
-            status += &format!("; exits with an error: {count}, the last: {last}");
+            status += &format!("; last error (of {count}): {last}");
         }
         format!("{} {status}", self.name)
     }

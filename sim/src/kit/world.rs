@@ -11,7 +11,7 @@ use std::{
 };
 
 use seedlog_client::runtime::Endpoint;
-use seedlog_core::client::Address;
+use seedlog_core::{client::Address, ids::TopicPartition};
 
 use super::{
     execution::Watchdog,
@@ -65,6 +65,8 @@ pub(super) struct World {
     pub(super) problem: Option<Problem>,
     /// What the test body waits for. An entry expires when its wait ends.
     pub(super) waits: Vec<Weak<str>>,
+    /// Every partition seen so far, because brokers that are down list none.
+    pub(super) partitions: BTreeSet<TopicPartition>,
     clock: VirtualClock,
     watchdog: Watchdog,
 }
@@ -148,6 +150,7 @@ impl World {
             faults: Faults::new(seed, only),
             problem: None,
             waits: Vec::new(),
+            partitions: BTreeSet::new(),
             clock,
             watchdog,
         }

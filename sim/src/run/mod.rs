@@ -197,7 +197,10 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
     );
     cluster.add_client(Box::new(client));
     let limit = cluster.now().plus_millis(SET_UP_MS);
-    cluster.run(limit, |cluster| cluster.all_idle() && cluster.all_ready())
+    let is_ready = |cluster: &Cluster| cluster.all_idle() && cluster.all_ready();
+    // `run` notices late that a quiet cluster is ready, which would start a kit test's timeline half a minute in.
+    let is_kit = !scenario.applications.foreign_topics.is_empty();
+    (is_kit && cluster.run(SimTime::from_millis(1_000), is_ready)) || cluster.run(limit, is_ready)
 }
 
 fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &[Target]) {
