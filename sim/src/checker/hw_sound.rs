@@ -30,6 +30,9 @@ impl Checker for HwSound {
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {
+                for place in ghost.replica_sets.removed_from(*node) {
+                    self.last.remove(&(*node, place));
+                }
                 for partition in probe
                     .partitions
                     .iter()
