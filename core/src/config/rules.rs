@@ -171,7 +171,7 @@ pub fn validate_dynamic_broker_configs(
     refuse_any(
         "These security configs can be changed only by a restart",
         &|name| {
-            SecurityName::parse(name).is_some()
+            SecurityName::parse(name).is_some_and(|name| !name.is_harmless())
                 && !is_dynamic_store_setting(name)
                 && layers.per_broker().get(name) != proposed.get(name)
         },

@@ -22,7 +22,24 @@ pub(crate) struct SecurityName<'a> {
     pub(crate) base: &'a str,
 }
 
+/// These tune mechanisms that cannot be enabled, or Java's TLS implementation. Ignoring them weakens nothing.
+const HARMLESS: [&str; 7] = [
+    "sasl.kerberos.",
+    "sasl.login.",
+    "sasl.oauthbearer.",
+    "ssl.allow.",
+    "ssl.keymanager.algorithm",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+];
+
 impl<'a> SecurityName<'a> {
+    /// Whether the setting can be ignored safely.
+    pub(crate) fn is_harmless(&self) -> bool {
+        !self.base.ends_with(".class")
+            && HARMLESS.iter().any(|prefix| self.base.starts_with(prefix))
+    }
+
     /// Returns `None` for a setting that is not about authentication.
     pub(crate) fn parse(name: &'a str) -> Option<Self> {
         let is_security = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));

@@ -6,17 +6,6 @@ use crate::{
     config::{SecurityName, broker_key},
 };
 
-/// These tune mechanisms that cannot be enabled, or Java's TLS implementation. Ignoring them weakens nothing.
-const HARMLESS: [&str; 7] = [
-    "sasl.kerberos.",
-    "sasl.login.",
-    "sasl.oauthbearer.",
-    "ssl.allow.",
-    "ssl.keymanager.algorithm",
-    "ssl.secure.random.implementation",
-    "ssl.trustmanager.algorithm",
-];
-
 pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     let properties = &config.properties;
     let own = config
@@ -73,9 +62,7 @@ fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
         }
         return key.parse(value).err().map(|error| error.to_string());
     }
-    let is_harmless = !name.base.ends_with(".class")
-        && HARMLESS.iter().any(|prefix| name.base.starts_with(prefix));
-    (!is_harmless && value != key.default_text().unwrap_or(""))
+    (!name.is_harmless() && value != key.default_text().unwrap_or(""))
         .then(|| "this security setting is not supported; remove it".to_owned())
 }
 
