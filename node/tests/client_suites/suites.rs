@@ -10,6 +10,13 @@ use std::{
 /// librdkafka's name for a cluster with `auto.create.topics.enable=false`.
 const NO_AUTO_CREATE: &str = "noautocreate";
 
+/// A cluster whose clients must authenticate.
+const SASL: &str = "sasl";
+const SASL_BROKER: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
+    listener.name.plaintext.sasl.enabled.mechanisms=SCRAM-SHA-256\nconnections.max.reauth.ms=10000\n\
+    seedlog.scram.initial.users=SCRAM-SHA-256=[name=client,password=test]\n";
+const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=client\nsasl.password=test\n";
+
 /// These tests change ACLs or broker configs, or expect to see no other test's groups.
 const ISOLATED: [&str; 4] = ["0081", "0109", "0115", "0119"];
 
@@ -35,7 +42,7 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
     let mut cases = BTreeSet::new();
     for name in read("kgo.tests").lines() {
         cases.insert(Case {
-            cluster: "kgo".to_owned(),
+            cluster: if name.contains("SCRAM") { SASL } else { "kgo" }.to_owned(),
             name: format!("kgo/{name}"),
         });
     }
@@ -45,6 +52,7 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
         }
         let number = &entry[..4];
         let cluster = match number {
+            "0135" | "0142" => SASL,
             _ if entry.contains(NO_AUTO_CREATE) => NO_AUTO_CREATE,
             _ if ISOLATED.contains(&number) => number,
             _ => "default",
@@ -58,8 +66,12 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
 }
 
 impl Case {
-    pub(crate) fn auto_creates_topics(&self) -> bool {
-        self.cluster != NO_AUTO_CREATE
+    pub(crate) fn broker_settings(&self) -> &'static str {
+        match self.cluster.as_str() {
+            NO_AUTO_CREATE => "auto.create.topics.enable=false\n",
+            SASL => SASL_BROKER,
+            _ => "",
+        }
     }
 
     pub(crate) fn run(&self, installed: &Path, brokers: &str, log: &Path) -> Outcome {
@@ -67,17 +79,31 @@ impl Case {
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", "1200"]);
         let (line_start, verdict) = if suite == "kgo" {
+            // Alone in a process, this test learns only from its first run that the broker has KIP-848.
+            let runs = if test == "TestGroupSimple" { "2" } else { "1" };
             command
                 .arg(installed.join("kgo"))
-                .args(["-test.v", "-test.run", &format!("^{test}$")])
-                .env("KGO_SEEDS", brokers)
+                .args([
+                    "-test.v",
+                    "-test.count",
+                    runs,
+                    "-test.run",
+                    &format!("^{test}$"),
+                ])
+                .envs([("KGO_SEEDS", brokers), ("KGO_TEST_SCRAM_SEEDS", brokers)])
+                .env("KGO_TEST_SCRAM", "client:test")
                 .env("KGO_TEST_RECORDS", "20000");
             ("--- ".to_owned(), "PASS")
         } else {
             let config = log.with_extension("conf");
-            fs::write(&config, format!("bootstrap.servers={brokers}\n"))
+            let login = if self.cluster == SASL {
+                SASL_CLIENT
+            } else {
+                ""
+            };
+            fs::write(&config, format!("bootstrap.servers={brokers}\n{login}"))
                 .expect("target/ is writable");
-            let scenario = if self.auto_creates_topics() {
+            let scenario = if self.cluster != NO_AUTO_CREATE {
                 "default"
             } else {
                 NO_AUTO_CREATE
@@ -85,7 +111,8 @@ impl Case {
             command
                 .current_dir(installed.join("librdkafka/tests"))
                 .arg(installed.join("build/tests/test-runner"))
-                .args(["-L", "-Q", "-V", "4.3.1", "-s", scenario])
+                .args(["-L", "-s", scenario])
+                .env("TEST_KAFKA_VERSION", "4.3.1")
                 // `CI` is the suite's mode for a shared machine.
                 .envs([("TESTS", test), ("BROKERS", brokers), ("CI", "true")])
                 .env("RDKAFKA_TEST_CONF", config)

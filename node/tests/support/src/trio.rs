@@ -47,7 +47,7 @@ impl Trio {
         Self::with(folder, session_timeout_ms, links, "")
     }
 
-    /// Like [`Self::new`], with more lines for `server.properties`.
+    /// Like [`Self::new`], with more lines for `server.properties`, in which `$ID` is the node id.
     pub fn with(folder: &Path, session_timeout_ms: u64, links: Option<&Links>, more: &str) -> Self {
         // Six for proxies: whatever is bound to just any free port could take that of a node.
         let ports: [SocketAddr; 15] = free_ports();
@@ -63,6 +63,7 @@ impl Trio {
         let inside: Vec<SocketAddr> = (1..=3).map(|id| seen(id, 1)).collect();
         let voters: Vec<String> = (1..=3).map(|id| format!("{id}@{}", seen(id, 2))).collect();
         let node = |id: usize| {
+            let more = more.replace("$ID", &id.to_string());
             let settings = format!(
                 "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n\
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INSIDE:PLAINTEXT,CONTROLLER:PLAINTEXT\n\
