@@ -45,6 +45,12 @@ impl<M> Authenticated<M> {
         &mut self.machine
     }
 
+    /// Updates the time without an input. A driver that may have been blocked past its deadline calls this before it takes
+    /// outputs, so that no request is sent on an expired session.
+    pub const fn set_time(&mut self, now: Now) {
+        self.now = Some(now);
+    }
+
     /// Takes the broker and the reason of the latest failed authentication. The machine retries as after a lost connection.
     pub const fn poll_failure(&mut self) -> Option<(Address, String)> {
         self.failure.take()

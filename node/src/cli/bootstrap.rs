@@ -134,6 +134,9 @@ pub(super) enum CommandError {
 
 fn admin_error(error: &AdminError) -> String {
     match error {
+        AdminError::TimedOut(ErrorCode::NetworkException) => format!(
+            "{error}; see `seedlog cluster status`, or raise --timeout-ms; a SASL listener needs a login in --command-config"
+        ),
         AdminError::TimedOut(_) | AdminError::Unanswered => {
             format!("{error}; see `seedlog cluster status`, or raise --timeout-ms")
         }

@@ -109,6 +109,7 @@ impl<M: ClientMachine> Driver<M> {
 
     /// Drives until something happened. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Happening<M::Event> {
+        self.machine.set_time(self.clock.now());
         loop {
             while let Some(output) = self.machine.poll_output() {
                 if let Some(event) = self.perform(output) {

@@ -257,11 +257,15 @@ impl<M: Machine> Shard<M> {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Pending;
         };
+        // An unauthenticated peer never keeps a whole read buffer.
+        let is_unauthenticated = connection.unauthenticated_since.is_some();
         // Asked first, so that a connection with nothing to read needs no buffer.
         let has_input = connection.tls.as_deref().is_some_and(Tls::has_input);
         if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
             let scarce = self.memory.partial_bytes > self.limits.partial_bytes_max / 2;
-            connection.inbound.rest(&mut self.buffers, scarce);
+            connection
+                .inbound
+                .rest(&mut self.buffers, scarce || is_unauthenticated);
             self.account(id);
             return Poll::Pending;
         }
@@ -285,7 +289,9 @@ impl<M: Machine> Shard<M> {
             None => pin!(read.read_buf(&mut target)).poll(context),
         };
         if polled.is_pending() {
-            connection.inbound.rest(&mut self.buffers, false);
+            connection
+                .inbound
+                .rest(&mut self.buffers, is_unauthenticated);
         }
         self.account(id);
         match polled {

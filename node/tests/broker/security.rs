@@ -2,7 +2,11 @@
 
 use std::{fs, net::SocketAddr, time::Duration};
 
-use seedlog::config::NodeConfig;
+use seedlog::{
+    client::{ClientSecurity, Driver, Happening},
+    config::NodeConfig,
+};
+use seedlog_core::client::{Admin, AdminCall, ClientConfig};
 use seedlog_core::protocol::messages::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
 };
@@ -160,6 +164,31 @@ fn certificates_reload_and_the_client_verifies_them() {
     assert_eq!(alter("ssl.client.auth", "required".to_owned()), 42);
     assert_eq!(alter("ssl.keystore.location", files.pem("bob")), 0);
     wait_until("the new key store", || list("").is_ok());
+}
+
+#[tokio::test]
+async fn a_client_that_was_not_polled_renews_its_session_before_it_sends() {
+    let files = Certificates::generate();
+    let (site, address) = site(&files, "SASL_PLAINTEXT", "connections.max.reauth.ms=2000");
+    let _broker = site.start();
+    let properties = login("SCRAM-SHA-512", "alice", PASSWORD) + "security.protocol=SASL_PLAINTEXT";
+    let config = ClientConfig::new(vec![address.to_string().parse().unwrap()], "test", 1);
+    let mut driver = Driver::with_security(
+        Admin::new(config, 30_000),
+        1 << 20,
+        &ClientSecurity::load(files.file(&properties)).unwrap(),
+    );
+    for idle_ms in [0, 2_100] {
+        tokio::time::sleep(Duration::from_millis(idle_ms)).await;
+        let (admin, now) = driver.machine_now();
+        admin.call(now, AdminCall::DescribeTopics { topics: None });
+        assert!(matches!(driver.next().await, Happening::Event(event) if event.result.is_ok()));
+    }
+    assert!(
+        !fs::read_to_string(site.log())
+            .unwrap()
+            .contains("session expired")
+    );
 }
 
 #[test]
