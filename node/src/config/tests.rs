@@ -1,5 +1,5 @@
 use super::*;
-use seedlog_core::protocol;
+use seedlog_core::{config::parse_properties, protocol};
 
 fn settings(lines: &str) -> Result<NodeConfig, SettingsError> {
     let properties = parse_properties(lines).into_iter();
