@@ -221,7 +221,8 @@ fn lines_that_the_broker_does_not_take_are_a_failure() {
     let (address, _batches) = listen();
     // A little less: all of it is taken, and the last of it cannot leave.
     let input: String = (0..held.saturating_sub(500)).map(line).collect();
-    let line = "produce -t t --acks 0 --timeout-ms 2000";
+    // On a busy machine the second run may take less input, and then waits for the delivery timeout.
+    let line = "produce -t t --acks 0 --timeout-ms 2000 --delivery-timeout-ms 10000";
     let output = run(&address, line, input.as_bytes());
     assert_eq!(output.status.code(), Some(1));
     let text = errors(&output);
