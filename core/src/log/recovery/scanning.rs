@@ -136,6 +136,15 @@ impl Log {
         }
         recovery.recovered = true;
         offsets.retain(|entry| entry.offset(base) < before);
+        if !times_whole {
+            // Scan from the last trustworthy time entry. Either of two entries that are out of order may be the corrupt one.
+            times.pop();
+            offsets.retain(|entry| {
+                times
+                    .last()
+                    .is_some_and(|last| entry.relative <= last.relative)
+            });
+        }
         let covered = offsets.last().map(|entry| entry.relative);
         times.retain(|entry| covered.is_some_and(|covered| entry.relative <= covered));
         let keep = offsets

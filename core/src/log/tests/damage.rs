@@ -163,6 +163,29 @@ fn missing_and_empty_indexes_are_built_again() {
     }
 }
 
+/// Found by seed 0xf0c5060002.
+#[test]
+fn zeroed_time_index_of_the_active_segment_is_rebuilt_without_a_gap() {
+    let mut config = small_config();
+    config.segment_bytes = 1 << 20;
+    let mut host = Host::new(config.clone(), fresh());
+    host.open();
+    host.run();
+    for at in 0..40 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.run();
+    let name = "00000000000000000000.timeindex";
+    let (mut disk, hint) = host.stop();
+    let intact = disk.files(&dir()).remove(name).unwrap();
+    assert!(intact.len() > 60, "several entries are lost");
+    let mut zeroed = intact.clone();
+    zeroed[24..].fill(0);
+    disk.damage(&dir().join(name), Some(zeroed));
+    let (disk, _) = Host::opened(disk, config, hint).stop();
+    assert_eq!(disk.files(&dir())[name], intact);
+}
+
 #[test]
 fn wrong_index_position_in_the_active_segment_does_not_fail_a_read() {
     let mut config = small_config();
