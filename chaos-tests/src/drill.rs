@@ -107,7 +107,10 @@ pub const DRILLS: &[Drill] = &[
         Planted::B15,
         &["LogMatching", "CommittedAgreement", "inconsistent-offsets"],
     ),
-    cluster(Planted::B17, &["MatchSound", "StrongIsr", "LogMatching"]),
+    cluster(
+        Planted::B17,
+        &["TruncConverges", "StrongIsr", "LogMatching"],
+    ),
     cluster(
         Planted::B18,
         &[

@@ -180,33 +180,29 @@ pub(super) fn last_replica(mut scenario: Scenario, stream: &mut Stream) -> Scena
         .lasting_ms(12_000)
 }
 
-/// The leadership moves away and back while a follower gets no metadata.
-pub(super) fn stale_metadata(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
-    let follower = Aim::Follower {
-        place: 0,
-        nth: stream.index(2),
-    };
-    for at in [5_000, 8_000] {
-        scenario = scenario.fault_at(
-            at,
-            Fault::Ordered {
-                order: Order::ElectPreferred { place: 0 },
-            },
-        );
-    }
+/// The leadership moves away from a broker and back while it gets no metadata.
+pub(super) fn stale_metadata(scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
         .topic("t0", 1, Rule::Durable)
         .replication(3, 2)
         .producers(producer())
         .property(SESSION, "9000")
+        .fault_at(1_000, aimed(LEADER, crash(300)))
+        .fault_at(stream.within(2_000..=4_000), Fault::Lull { for_ms: 7_000 })
         .fault_at(
-            500,
+            3_000,
             aimed(
-                follower,
-                cut(Ends::Nodes, Ends::Node(0), CONTROL_PLANE, 11_000),
+                LEADER,
+                cut(Ends::Nodes, Ends::Node(0), CONTROL_PLANE, 9_000),
             ),
         )
-        .fault_at(3_000, aimed(LEADER, crash(300)))
+        .fault_at(
+            3_500,
+            Fault::Ordered {
+                order: Order::ElectPreferred { place: 0 },
+            },
+        )
+        .fault_at(stream.within(5_000..=8_000), aimed(LEADER, crash(300)))
         .lasting_ms(12_000)
 }
 

@@ -45,6 +45,10 @@ impl Checker for AckHonest {
                         .was_added_since(member, place, partition.partition_epoch);
                 let safe = ghost.safe_end(member, place, partition.leader_epoch);
                 if !excused && safe.is_some_and(|safe| safe < now) {
+                    if ghost.was_given_up_after(place, partition.leader_epoch, now) {
+                        verdict.allow("deposed leader counted a fetch from before an allowed loss");
+                        continue;
+                    }
                     verdict.fail(
                         format!(
                             "what the high watermark passes is {} on every in-sync replica",

@@ -122,15 +122,6 @@ impl MatchSound {
                 || ghost.is_beyond(follower)
                 || ghost.has_gap(follower, place)
                 || ghost.is_damaged(place);
-            if copy.runs && copy.epoch < epoch && !is_excused {
-                return verdict.fail(
-                    "a leader counts only fetches from its own epoch",
-                    format!(
-                        "node {node} {} in epoch {}: counts node {follower}, which is in epoch {}",
-                        probe.partition, epoch.0, copy.epoch.0
-                    ),
-                );
-            }
             // A log that begins within a batch is begun anew with the whole of it: it goes back over what is deleted.
             let held = copy.end.max(probe.start).max(ghost.start(place));
             if *end > held && !is_excused {

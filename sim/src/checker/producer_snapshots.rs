@@ -32,6 +32,11 @@ impl Checker for ProducerSnapshots {
         };
         for replica in probe.partitions.iter().filter(|replica| !replica.offline) {
             let Some(place) = replica.place else { continue };
+            // An emptied log removes its snapshots before its first append.
+            if replica.start == replica.end {
+                self.written.remove(&(node, place));
+                continue;
+            }
             let before = self.written.insert((node, place), replica.written);
             if before.is_some_and(|before| before <= replica.written) {
                 continue;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::ids::Epoch;
+use seedlog_core::{event::Event, ids::Epoch};
 
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{ghost::Ghost, history::Place};
@@ -30,7 +30,7 @@ impl Checker for TruncConverges {
         true
     }
 
-    fn see(&mut self, _ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Probe { node, probe, .. } => {
                 for partition in probe.partitions.iter().filter(|p| !p.offline) {
@@ -62,6 +62,20 @@ impl Checker for TruncConverges {
                     }
                 }
             }
+            Seen::Event {
+                node,
+                event:
+                    Event::LogDiverged {
+                        partition, epoch, ..
+                    },
+            } => {
+                if let Some(place) = ghost.places().place(partition)
+                    && let Some(stale) = stale_leader_epoch(ghost, *node, place, *epoch)
+                {
+                    verdict.fail("a follower truncates only on a response from its own leader epoch",
+format!("node {node} {partition} truncates in epoch {}; its leader is still in epoch {}", epoch.0, stale.0));
+                }
+            }
             Seen::Node {
                 node,
                 change: NodeChange::Started,
@@ -70,6 +84,19 @@ impl Checker for TruncConverges {
             _ => {}
         }
     }
+}
+
+/// Returns the earlier epoch in which a follower's leader still believes to lead.
+fn stale_leader_epoch(ghost: &Ghost, follower: usize, place: Place, epoch: Epoch) -> Option<Epoch> {
+    let replicas = ghost.copies(place);
+    let leader = ghost.node(
+        replicas
+            .get(&follower)
+            .filter(|own| own.epoch == epoch)?
+            .leader?,
+    )?;
+    let replica = replicas.get(&leader)?;
+    (replica.leads && replica.epoch < epoch).then_some(replica.epoch)
 }
 
 /// One cut for each epoch that two logs may disagree about is due; no run has more epochs than this between two copies.

@@ -40,6 +40,14 @@ struct Vouched {
 }
 
 impl Ghost {
+    /// Whether the last leader was re-elected after `epoch` although it had lost records below `end`.
+    pub(crate) fn was_given_up_after(&self, place: Place, epoch: Epoch, end: i64) -> bool {
+        self.known[place.0]
+            .losses
+            .since(SimTime::START)
+            .any(|loss| loss.given_up > Some(epoch) && loss.from < end)
+    }
+
     /// Whether an allowed loss may have taken something that was written at or after `written`.
     pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
         self.known[place.0]

@@ -155,14 +155,15 @@ impl Health {
                 if done.path.ends_with(".timeindex")
                     && let Some(file) = disk.read_file(&done.path)
                 {
+                    // Recovery may drop a corrupt last entry like a torn write, which leaves the same gap as a truncated file.
+                    let start = done.at - done.at % TIME_ENTRY_BYTES;
                     let entry = file
-                        .iter()
-                        .skip(done.at)
-                        .take(TIME_ENTRY_BYTES - done.at % TIME_ENTRY_BYTES);
+                        .get(start..start + TIME_ENTRY_BYTES)
+                        .filter(|_| start + TIME_ENTRY_BYTES < file.len());
                     health.corrupt_entries.push((
                         done.path.clone(),
-                        done.at,
-                        entry.copied().collect(),
+                        start,
+                        entry.unwrap_or_default().to_vec(),
                     ));
                 }
             }
