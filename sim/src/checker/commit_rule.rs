@@ -106,7 +106,7 @@ mod tests {
             bench.quorum_of((2, 1), 6, 0);
         }
         bench.quorum_of((2, 1), 6, 6);
-        assert!(bench.rejects("1 hold the entry 5..=5 of epoch 2"));
+        assert!(bench.rejects("brokers [1] hold the entry 5..=5 of epoch 2"));
     }
 
     #[test]

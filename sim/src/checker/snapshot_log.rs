@@ -38,7 +38,7 @@ impl Checker for SnapshotLog {
         let now = (log_start, snapshot, epoch.0);
         // A node that is still loading has opened its log, but not read its snapshot and epoch.
         let is_loading = epoch.0 == 0 && probe.committed_metadata == 0;
-        if is_loading
+        if is_loading && log_start > 0
             || log_end == 0
             || ghost.is_quorum_exempt(*node)
             || self.looked.insert(*node, now) == Some(now)
