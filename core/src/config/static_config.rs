@@ -13,6 +13,8 @@ use super::{
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
 };
 
+const AUTHORIZER_KEYS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
+
 /// Something about the settings that is worth a line at start-up, but no reason not to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
@@ -92,6 +94,9 @@ impl fmt::Display for Finding {
                 broker_name: None,
             } => {
                 write!(f, "{name} is a topic config and has no effect here")
+            }
+            Self::NoEffect { name } if AUTHORIZER_KEYS.contains(&name.as_str()) => {
+                write!(f, "{name} has no effect without authorizer.class.name")
             }
             Self::NoEffect { name } => {
                 write!(
@@ -296,7 +301,12 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
                 by: "log.dirs",
             });
         }
-        return (!key.is_honoured()).then(|| Finding::NoEffect { name: owned() });
+        let lacks_authorizer = AUTHORIZER_KEYS.contains(&name)
+            && values
+                .get("authorizer.class.name")
+                .is_none_or(|class| class.trim().is_empty());
+        return (!key.is_honoured() || lacks_authorizer)
+            .then(|| Finding::NoEffect { name: owned() });
     }
     if topic_key(name).is_some() {
         let broker_name = topic_synonyms(name)

@@ -28,9 +28,11 @@ pub fn invalid_topic_name(name: &str) -> Option<String> {
         "" => "the empty string is not allowed".to_owned(),
         "." => "'.' is not allowed".to_owned(),
         ".." => "'..' is not allowed".to_owned(),
-        // Java counts UTF-16 units.
+        // Java counts UTF-16 units. The name is truncated because a response may repeat the message.
         _ if name.encode_utf16().count() > NAME_CHARS_MAX => {
-            format!("the length of '{name}' is longer than the max allowed length {NAME_CHARS_MAX}")
+            format!(
+                "the length of '{name:.1000}' is longer than the max allowed length {NAME_CHARS_MAX}"
+            )
         }
         _ if !name.bytes().all(legal) => format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
