@@ -126,7 +126,15 @@ fn send(api: ApiKey, style: Style) -> Result<(), String> {
         let cpu_max = Duration::from_micros(
             (150_000 + 30 * request.elements + request.frame.len() / 10) as u64,
         );
-        if cpu > cpu_max || peak > 16 * MIB + 2048 * request.elements + 16 * request.frame.len() {
+        // A created topic is lasting state, of about 5 KiB.
+        let topics = if matches!(api, ApiKey::Metadata | ApiKey::CreateTopics) {
+            request.elements.min(10_000)
+        } else {
+            0
+        };
+        if cpu > cpu_max
+            || peak > 16 * MIB + 4096 * topics + 2048 * request.elements + 16 * request.frame.len()
+        {
             return Err(format!(
                 "{name}, {user}: {cpu:?} and {} MiB for {} elements in {} bytes",
                 peak / MIB,

@@ -159,15 +159,21 @@ fn transact(address: SocketAddr, id: &str, commit: Option<bool>) {
             ..Default::default()
         };
         assert_eq!(coordinator.call(5, &request).unwrap().error_code, 0);
-        read_committed(address, offset + 2);
+        read_committed(address, offset, offset + 2);
     }
 }
 
-fn read_committed(address: SocketAddr, stable_offset: i64) -> m::fetch_response::PartitionData {
+fn read_committed(
+    address: SocketAddr,
+    offset: i64,
+    stable_offset: i64,
+) -> m::fetch_response::PartitionData {
     let topic = fetch::FetchTopic::default()
         .with_topic(text(LEDGER))
         .with_partitions(vec![
-            fetch::FetchPartition::default().with_partition_max_bytes(1 << 20),
+            fetch::FetchPartition::default()
+                .with_fetch_offset(offset)
+                .with_partition_max_bytes(1 << 20),
         ]);
     let request = m::FetchRequestData::default()
         .with_isolation_level(1)
@@ -188,20 +194,19 @@ pub(super) fn verify(process: Process, dir: &Path, brokers: i16) {
     let address = process.address();
     // The open transaction ends here or by its timeout, depending on the archive's age.
     init(address, "open");
-    let read = read_committed(address, 6);
-    assert!(
-        read.aborted_transactions
+    for (offset, id) in [(0, "committed"), (2, "aborted"), (4, "open")] {
+        let read = read_committed(address, offset, 6);
+        let is_aborted = read
+            .aborted_transactions
             .unwrap()
             .iter()
-            .map(|it| it.first_offset)
-            .eq([2, 4])
-    );
-    let values: Vec<_> = Batch::split(&read.records.unwrap())
-        .iter()
-        .step_by(2)
-        .flat_map(Batch::values)
-        .collect();
-    assert_eq!(values, ["committed", "aborted", "open"].map(str::as_bytes));
+            .any(|it| it.first_offset == offset);
+        assert_eq!(is_aborted, id != "committed", "{id}");
+        assert_eq!(
+            Batch::split(&read.records.unwrap())[0].values(),
+            [id.as_bytes()]
+        );
+    }
 
     let mut admin = Connection::to(address);
     let quotas = admin
