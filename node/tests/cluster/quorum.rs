@@ -83,8 +83,14 @@ impl Node {
         self.process.take().expect("it runs").kill();
     }
 
+    fn stop(&mut self) {
+        assert!(self.process.take().expect("it runs").stop().success());
+    }
+
     fn wipe(&mut self) {
-        self.kill();
+        if self.process.is_some() {
+            self.kill();
+        }
         fs::remove_dir_all(self.dir.join("data")).expect("a data directory");
     }
 
@@ -350,18 +356,25 @@ fn replace_and_move(setting: &Setting, ports: [SocketAddr; 4], quorum: &str) -> 
 
 pub(crate) fn lone_controller(setting: &Setting) -> String {
     let [first, second, unused] = free_ports();
-    let quorum = bootstrap_servers(&[first]);
+    let quorum = bootstrap_servers(&[first]) + "\nbroker.session.timeout.ms=600000";
     let mut nodes = start_all(setting, "controller", &[first, second], &quorum);
     let mut broker = Node::new(setting, 3, "broker", unused, &quorum);
     broker.await_ready();
+    // After a clean stop, a new disk does not wait for the old session.
+    let mut other = Node::new(setting, 4, "broker", unused, &quorum);
+    other.await_ready();
+    other.stop();
+    other.wipe();
+    other.start();
+    other.stop();
     let (code, message) = broker.add(&nodes[1]);
     assert!(
         code == 42 && message.contains("second cluster"),
         "{message}"
     );
-    assert!(broker.process.take().expect("it runs").stop().success());
+    broker.stop();
     let started = Instant::now();
-    assert!(nodes[0].process.take().expect("it runs").stop().success());
+    nodes[0].stop();
     let took = started.elapsed();
     // The shortest timeout that a stop can wait for.
     assert!(took < Duration::from_secs(5), "{took:?}");

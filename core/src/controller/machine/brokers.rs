@@ -116,6 +116,11 @@ impl Controller {
                 let offset = request.current_metadata_offset;
                 let epoch = request.broker_epoch;
                 leading.sessions.touch(id, epoch, expires, offset);
+                // A broker that leads nothing is fenced without a controlled shutdown, and a successor on a new disk cannot
+                // prove that it stopped.
+                if heard.decision.reply.should_shut_down {
+                    leading.sessions.forget(id);
+                }
                 leading.append(heard.decision.records, &mut self.outputs);
                 if let Some(sweep) = heard.sweep {
                     leading.work.sweep(sweep);
