@@ -92,6 +92,25 @@ pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
         &["default", "consumer_byte_rate=25000"],
     );
 
+    let produced = round_trip(&applications, &alice);
+
+    assert_mentions(
+        &kcat_as_alice(&applications, "-L -t other"),
+        &["Topic authorization failed"],
+    );
+    assert_mentions(
+        &kcat_as_alice(&applications, "-L"),
+        &[" 1 topics", "shop.orders"],
+    );
+    acls(&format!("--remove --force {rule}"));
+    configs("--alter --entity-type users --entity-name alice --delete-config producer_byte_rate");
+    assert!(!configs("--describe --entity-type users").contains("producer_byte_rate"));
+    assert_mentions(&kcat_as_alice(&applications, "-L"), &[" 0 topics"]);
+    format!("400 kB under a quota of 20 kB/s took {produced:.1?}")
+}
+
+/// Returns how long the producer took.
+fn round_trip(applications: &Applications, alice: &str) -> Duration {
     // 400 kB are 20 seconds of the produce quota, of which 10 pass at once.
     let (lines, began) = (vec!["x".repeat(1000); 400], Instant::now());
     applications
@@ -111,18 +130,5 @@ pub(crate) fn tools_manage_acls_and_quotas(setting: &Setting) -> String {
             .eq(&lines)
     );
     assert!(produced > Duration::from_secs(9), "{produced:?}");
-
-    assert_mentions(
-        &kcat_as_alice(&applications, "-L -t other"),
-        &["Topic authorization failed"],
-    );
-    assert_mentions(
-        &kcat_as_alice(&applications, "-L"),
-        &[" 1 topics", "shop.orders"],
-    );
-    acls(&format!("--remove --force {rule}"));
-    configs("--alter --entity-type users --entity-name alice --delete-config producer_byte_rate");
-    assert!(!configs("--describe --entity-type users").contains("producer_byte_rate"));
-    assert_mentions(&kcat_as_alice(&applications, "-L"), &[" 0 topics"]);
-    format!("400 kB under a quota of 20 kB/s took {produced:.1?}")
+    produced
 }

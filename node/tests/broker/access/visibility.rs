@@ -70,6 +70,10 @@ fn listings_hold_only_what_the_client_may_describe() {
         (Some(text(TOPIC.1)), None)
     );
 
+    check_coordinator_listings(&node, alice);
+}
+
+fn check_coordinator_listings(node: &Node, mut alice: Connection) {
     let groups = || {
         node.send::<m::ListGroupsRequestData>("alice", 5, Style::Valid(0))
             .groups

@@ -49,6 +49,10 @@ pub(super) fn populate(address: SocketAddr, brokers: i16) {
         .unwrap();
     assert_eq!(response.responses[0].partitions[0].error_code, 0);
 
+    populate_security(admin, brokers);
+}
+
+fn populate_security(mut admin: Connection, brokers: i16) {
     let entity = quotas::EntityData::default()
         .with_entity_type(text("user"))
         .with_entity_name(Some(text("alice")));

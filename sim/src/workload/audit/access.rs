@@ -40,30 +40,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         )
         .await?;
     require(session.session_id != 0, "no fetch session")?;
-    let creations = [ALLOW_ALL, DENY_READ].map(|(permission_type, operation)| {
-        message!(AclCreation {
-            resource_type: TOPIC,
-            resource_name: text(&log.topic),
-            resource_pattern_type: LITERAL,
-            principal: text("User:*"),
-            host: text("*"),
-            operation,
-            permission_type
-        })
-    });
-    for result in log
-        .broker
-        .call(
-            3,
-            &message!(m::CreateAclsRequestData {
-                creations: creations.into()
-            }),
-        )
-        .await?
-        .results
-    {
-        succeeded(result.error_code)?;
-    }
+    deny_reads(&log).await?;
     log.append(plain(RATE * 5 + 100, 0)).await?;
     let denied = ErrorCode::TopicAuthorizationFailed;
     if is_enforced {
@@ -194,4 +171,32 @@ async fn counts(broker: &Connection, name: &str) -> Step<(usize, usize)> {
             .sum(),
         quotas.entries.unwrap_or_default().len(),
     ))
+}
+
+async fn deny_reads(log: &Partition) -> Step {
+    let creations = [ALLOW_ALL, DENY_READ].map(|(permission_type, operation)| {
+        message!(AclCreation {
+            resource_type: TOPIC,
+            resource_name: text(&log.topic),
+            resource_pattern_type: LITERAL,
+            principal: text("User:*"),
+            host: text("*"),
+            operation,
+            permission_type
+        })
+    });
+    for result in log
+        .broker
+        .call(
+            3,
+            &message!(m::CreateAclsRequestData {
+                creations: creations.into()
+            }),
+        )
+        .await?
+        .results
+    {
+        succeeded(result.error_code)?;
+    }
+    Ok(())
 }
