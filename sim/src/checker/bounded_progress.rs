@@ -18,6 +18,8 @@ const FAILOVER_MS: u64 = 10_000;
 enum Wait {
     /// The high watermark moves on from this offset.
     Commit(i64),
+    /// The same while a follower outside the ISR is no further. As in Kafka, it counts until its lag time is over.
+    CommitPastFollower(i64),
     /// The follower's log end moves on from this offset.
     Replicate(usize, i64),
     /// The leader proposes to drop a follower that stays at this offset.
@@ -106,6 +108,11 @@ fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) 
         Wait::Commit(offset) => (
             0,
             "the high watermark advances while the ISR is healthy",
+            format!("stuck at {offset}"),
+        ),
+        Wait::CommitPastFollower(offset) => (
+            health.millis("replica.lag.time.max.ms", 30_000),
+            "a follower outside the ISR holds the high watermark for the lag time at most",
             format!("stuck at {offset}"),
         ),
         Wait::Replicate(follower, end) => (
@@ -200,8 +207,17 @@ fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Ve
         && isr.len() >= min_isr
         && !members().any(|member| lags(member, replica.high_watermark))
     {
+        let is_held = replica
+            .follower_ends
+            .iter()
+            .any(|(id, end)| *end <= replica.high_watermark && !replica.maximal_isr.contains(id));
+        let wait = if is_held {
+            Wait::CommitPastFollower
+        } else {
+            Wait::Commit
+        };
         waits.push((
-            Wait::Commit(replica.high_watermark),
+            wait(replica.high_watermark),
             members()
                 .map(linked_since)
                 .fold(SimTime::START, SimTime::max),
