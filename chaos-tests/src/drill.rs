@@ -165,7 +165,7 @@ pub const DRILLS: &[Drill] = &[
         Planted::B80,
         &["poll-skip", "nonmonotonic-poll", "consume-skip"],
     ),
-    cluster(Planted::B07, &["ReplicaMoves", "StrongIsr", "HWSound"]),
+    cluster(Planted::B07, &["ReplicaMoves", "StrongIsr", "AckHonest"]),
     cluster(Planted::B120, &["ReplicaMoves"]),
     cluster(Planted::B121, &["Exemptions"]),
     single(Planted::B101, &["audit-retention", "LogStart"]),

@@ -41,7 +41,7 @@ impl Fetching {
         }
     }
 
-    /// A follower that holds back the high watermark is never throttled.
+    /// A follower that has reached the high watermark may hold it back, so it is exempt.
     fn rate_limit(&self, services: &Services<'_>, at: usize) -> Option<RateLimit> {
         let follower = self.sender.follower()?;
         let partition = services.partitions.get(self.places[at].slot.ok()?)?;
