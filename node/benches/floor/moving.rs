@@ -49,7 +49,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) {
 
 /// Broker 1 leads partition 0, which is measured, and partition 1, which moves.
 fn create_topic(cluster: &Cluster) {
-    let assignments = [(0, vec![1, 2, 3]), (1, vec![1, 2])].map(|(index, brokers)| {
+    let assignments = [(0, vec![1, 3]), (1, vec![1, 2])].map(|(index, brokers)| {
         m::CreatableReplicaAssignment::default()
             .with_partition_index(index)
             .with_broker_ids(brokers)
@@ -71,7 +71,7 @@ fn create_topic(cluster: &Cluster) {
         .with_topics(vec![topic])
         .with_timeout_ms(60_000);
     assert_eq!(cluster.connect().ask(5, &request).topics[0].error_code, 0);
-    cluster.await_in_sync(0, 3);
+    cluster.await_in_sync(0, 2);
 }
 
 fn measure(dir: &Path) -> [f64; 3] {
