@@ -146,7 +146,7 @@ fn replay_line(seed: u64, faults: Option<&BTreeSet<u64>>) -> String {
         thread::current()
             .name()
             .filter(is_test)
-            .map(|test| format!("-- --exact {test}")),
+            .map(|test| format!("-- --include-ignored --exact {test}")),
     );
     words.join(" ")
 }
