@@ -21,6 +21,7 @@ use self::{
 pub(super) use self::{key::is_by_id, parked::ParkedFetches};
 use super::{Call, Frontend, RequestContext, Services, delete_records, quotas::Quota};
 use crate::{
+    acl::{CLUSTER, Operation, Resource},
     controller::image::QuotaKey,
     ids::NodeId,
     log::{FetchSlice, ReadError, ReadId},
@@ -34,6 +35,8 @@ const READ_COMMITTED: i8 = 1;
 /// All records are to be read.
 const READ_UNCOMMITTED: i8 = 0;
 
+const SESSIONLESS_EPOCH: i32 = -1;
+
 /// Executes a Fetch request whose partitions' logs are all open, or cannot be opened.
 pub(super) fn execute(
     frontend: &mut Frontend,
@@ -45,12 +48,22 @@ pub(super) fn execute(
     if !(READ_UNCOMMITTED..=READ_COMMITTED).contains(&request.isolation_level) {
         return refuse(frontend, services, call, ErrorCode::UnknownServerError);
     }
-    let now = services.now.instant;
-    let context = match frontend
-        .fetches
-        .sessions
-        .begin(now, session_request(call, request))
+    let mut session = session_request(call, request);
+    // A follower's session evicts others, so a client that only claims a replica id gets none.
+    if session.is_follower
+        && session.session_epoch == 0
+        && let Some(subject) = &client.subject
+        && !subject.may(
+            services.cluster.image().acls(),
+            Operation::ClusterAction,
+            Resource::Cluster,
+            CLUSTER,
+        )
     {
+        session.session_epoch = SESSIONLESS_EPOCH;
+    }
+    let now = services.now.instant;
+    let context = match frontend.fetches.sessions.begin(now, session) {
         Ok(context) => context,
         Err(error) => {
             let code = match error {

@@ -213,6 +213,28 @@ fn neither_a_session_nor_a_replica_id_grants_access() {
 }
 
 #[test]
+fn only_a_permitted_follower_evicts_a_fetch_session() {
+    let dir = temp_dir();
+    let node = Node::start(dir.path(), "max.incremental.fetch.session.cache.slots=1");
+    let (mut admin, mut alice) = (node.client("admin"), node.client("alice"));
+    let topic = FetchTopic::default()
+        .with_topic(text(TOPIC.1))
+        .with_partitions(vec![FetchPartition::default()]);
+    let full = m::FetchRequestData::default()
+        .with_session_epoch(0)
+        .with_topics(vec![topic]);
+    let session = admin.call(12, &full).unwrap().session_id;
+    for (epoch, permission, code) in [(1, (READ, TOPIC), 0), (2, (CLUSTER_ACTION, CLUSTER), 70)] {
+        node.grant(&[permission]);
+        alice.call(12, &full.clone().with_replica_id(2)).unwrap();
+        let next = m::FetchRequestData::default()
+            .with_session_id(session)
+            .with_session_epoch(epoch);
+        assert_eq!(admin.call(12, &next).unwrap().error_code, code);
+    }
+}
+
+#[test]
 fn producer_ids_transactional_batches_and_acks_0_are_checked() {
     let dir = temp_dir();
     let node = Node::start(dir.path(), "");
