@@ -2,13 +2,13 @@
 
 use super::{Broker, Output, Stage};
 use crate::{
-    config::{ConfigKey, Layers, OverrideMap, broker_key, topic_key},
+    config::{ConfigKey, Layers, OverrideMap, SecurityName, broker_key, topic_key},
     controller::{
         Capability,
-        decide::is_internal_topic,
+        decide::{is_internal_topic, security_configs::SecuredListeners},
         image::{ConfigResource, ResourceKind},
     },
-    event::Event,
+    event::{Event, MetadataChange},
 };
 
 impl Broker {
@@ -58,6 +58,20 @@ impl Broker {
             {
                 self.outputs
                     .push_back(Output::Event(Event::SettingOverridden(name.clone())));
+            }
+        }
+        // These may have been stored before a listener was secured, and now seem to protect it.
+        let broker = Some(self.config.node_id);
+        let secured = SecuredListeners::of(cluster.image(), &self.fixed, broker);
+        for name in layers.per_broker().keys() {
+            if SecurityName::parse(name).is_some() && !secured.reloads(name) {
+                let change = MetadataChange::BrokerConfig {
+                    broker,
+                    name: name.clone(),
+                    is_ignored: true,
+                };
+                self.outputs
+                    .push_back(Output::Event(Event::MetadataChanged(change)));
             }
         }
     }

@@ -2,8 +2,9 @@
 
 use super::{Cluster, ClusterEvent};
 use crate::{
-    config::{ConfigKey, broker_key, is_dynamic_store_setting},
+    config::{ConfigKey, StaticConfig, broker_key},
     controller::{
+        decide::security_configs::SecuredListeners,
         image::{MetadataImage, NO_LEADER, ResourceKind},
         records::{ConfigV1, PartitionChangeV1, Record},
     },
@@ -26,7 +27,7 @@ impl Cluster {
         {
             let mut changes = Vec::new();
             for record in records {
-                describe(self.image(), record, &mut changes);
+                describe(self.image(), self.layers().fixed(), record, &mut changes);
             }
             let events = changes.into_iter().map(Event::MetadataChanged);
             self.events.extend(events.map(ClusterEvent::Told));
@@ -34,7 +35,12 @@ impl Cluster {
     }
 }
 
-fn describe(image: &MetadataImage, record: &Record, changes: &mut Vec<MetadataChange>) {
+fn describe(
+    image: &MetadataImage,
+    fixed: &StaticConfig,
+    record: &Record,
+    changes: &mut Vec<MetadataChange>,
+) {
     match record {
         Record::BrokerRegistrationChange(record) => {
             changes.extend(
@@ -80,7 +86,7 @@ fn describe(image: &MetadataImage, record: &Record, changes: &mut Vec<MetadataCh
             let topic = image.topic_by_id(record.topic_id);
             changes.extend(topic.map(|topic| MetadataChange::TopicDeleted(topic.name().clone())));
         }
-        Record::Config(record) => changes.extend(config(image, record)),
+        Record::Config(record) => changes.extend(config(image, fixed, record)),
         _ => {}
     }
 }
@@ -123,7 +129,11 @@ fn leader_and_isr(
     ])
 }
 
-fn config(image: &MetadataImage, record: &ConfigV1) -> Option<MetadataChange> {
+fn config(
+    image: &MetadataImage,
+    fixed: &StaticConfig,
+    record: &ConfigV1,
+) -> Option<MetadataChange> {
     let name = record.name.clone();
     if ResourceKind::from_code(record.resource_type)? == ResourceKind::Topic {
         return Some(MetadataChange::TopicConfig {
@@ -132,10 +142,11 @@ fn config(image: &MetadataImage, record: &ConfigV1) -> Option<MetadataChange> {
             value: record.value.clone(),
         });
     }
+    let broker = record.resource_name.parse().ok().map(NodeId);
     Some(MetadataChange::BrokerConfig {
-        broker: record.resource_name.parse().ok().map(NodeId),
+        broker,
         is_ignored: record.value.is_some()
-            && !is_dynamic_store_setting(&name)
+            && !SecuredListeners::of(image, fixed, broker).reloads(&name)
             && !broker_key(&name).is_some_and(ConfigKey::is_applied_dynamically),
         name,
     })

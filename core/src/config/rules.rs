@@ -5,7 +5,6 @@ use super::{
     key::{UpdateMode, topic_key, topic_keys},
     kind::ConfigError,
     layers::{Layers, OverrideMap},
-    security::SecurityName,
     synonyms::topic_synonyms,
 };
 
@@ -167,15 +166,6 @@ pub fn validate_dynamic_broker_configs(
             &|name| mode(name) == Some(UpdateMode::PerBroker) || base_name(name) != name,
         )?;
     }
-    // Kafka stores these for listeners that are added later. Here they would only seem to be in force.
-    refuse_any(
-        "These security configs can be changed only by a restart",
-        &|name| {
-            SecurityName::parse(name).is_some_and(|name| !name.is_harmless())
-                && !is_dynamic_store_setting(name)
-                && layers.per_broker().get(name) != proposed.get(name)
-        },
-    )?;
     let after = if per_broker {
         layers.with_broker(proposed)
     } else {

@@ -220,6 +220,12 @@ fn number(values: &OverrideMap, name: &str) -> Option<i64> {
     key.parse(text).ok()?.as_long()
 }
 
+fn has_authorizer(values: &OverrideMap) -> bool {
+    values
+        .get("authorizer.class.name")
+        .is_some_and(|class| !class.is_empty())
+}
+
 fn contradictions(values: &OverrideMap) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     if number(values, "node.id") != number(values, "broker.id") && values.contains_key("node.id") {
@@ -229,6 +235,7 @@ fn contradictions(values: &OverrideMap) -> Vec<ConfigError> {
     }
     let mut super_users = values
         .get("super.users")
+        .filter(|_| has_authorizer(values))
         .into_iter()
         .flat_map(|users| users.split(';'));
     if let Some(user) = super_users.find(|user| !user.trim().is_empty() && !user.contains(':')) {
@@ -301,10 +308,7 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
                 by: "log.dirs",
             });
         }
-        let lacks_authorizer = AUTHORIZER_KEYS.contains(&name)
-            && values
-                .get("authorizer.class.name")
-                .is_none_or(|class| class.trim().is_empty());
+        let lacks_authorizer = AUTHORIZER_KEYS.contains(&name) && !has_authorizer(values);
         return (!key.is_honoured() || lacks_authorizer)
             .then(|| Finding::NoEffect { name: owned() });
     }

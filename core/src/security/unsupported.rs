@@ -6,6 +6,8 @@ use crate::{
     config::{SecurityName, broker_key},
 };
 
+const UNKNOWN: &str = "unknown security setting; correct or remove it";
+
 pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     let properties = &config.properties;
     let own = config
@@ -23,6 +25,9 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     let listeners: Vec<String> = used.chain(mapped).map(str::to_ascii_lowercase).collect();
     for (name, value) in properties {
         let Some(parts) = SecurityName::parse(name) else {
+            if is_misspelt(name) {
+                return Err(format!("{name}: {UNKNOWN}"));
+            }
             continue;
         };
         let problem = if parts
@@ -45,9 +50,22 @@ pub(super) fn check(config: &BrokerConfig) -> Result<(), String> {
     Ok(())
 }
 
+/// Finds a misnamed authorizer, and a security setting behind a malformed listener prefix, such as
+/// `listener.name.ssl.client.auth` for a listener named SSL.
+fn is_misspelt(name: &str) -> bool {
+    let is_authorizer =
+        |name: &str| name.starts_with("authorizer") || name.starts_with("authoriser");
+    let is_security = |name: &str| {
+        broker_key(name).is_some() && (is_authorizer(name) || SecurityName::parse(name).is_some())
+    };
+    let mut suffixes = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
+    broker_key(name).is_none()
+        && (is_authorizer(name) || (name.starts_with("listener") && suffixes.any(is_security)))
+}
+
 fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
     let Some(key) = broker_key(name.base) else {
-        return Some("unknown security setting; correct or remove it".to_owned());
+        return Some(UNKNOWN.to_owned());
     };
     if name.base == "sasl.jaas.config" && name.mechanism.is_none() {
         return Some(

@@ -176,7 +176,6 @@ fn what_is_missing_is_refused_and_not_ignored() {
             "authorizer.class.name=org.example.Authorizer",
             "StandardAuthorizer",
         ),
-        ("super.users=admin", "User:alice"),
         (
             "create.topic.policy.class.name=org.example.Policy",
             "policies for new topics",

@@ -32,6 +32,23 @@ fn site(files: &Certificates, protocol: &str, more: &str) -> (Site, SocketAddr) 
     )
 }
 
+/// Sets a dynamic config of the broker, and returns the error code.
+fn alter(site: &Site, name: &str, value: &str) -> i16 {
+    let config = AlterableConfig::default()
+        .with_name(name.to_owned().into())
+        .with_value(Some(value.to_owned().into()));
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(4)
+        .with_resource_name("1".to_owned().into())
+        .with_configs(vec![config]);
+    let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
+    Connection::to(site.address())
+        .call(1, &request)
+        .unwrap()
+        .responses[0]
+        .error_code
+}
+
 #[track_caller]
 fn assert_rejected(result: Result<String, String>, cause: &str) {
     assert!(
@@ -146,24 +163,71 @@ fn certificates_reload_and_the_client_verifies_them() {
             name == "elsewhere"
         );
     }
-    let alter = |name: &str, value: String| {
-        let config = AlterableConfig::default()
-            .with_name(format!("listener.name.secure.{name}").into())
-            .with_value(Some(value.into()));
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_resource_name("1".to_owned().into())
-            .with_configs(vec![config]);
-        let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-        Connection::to(site.address())
-            .call(1, &request)
-            .unwrap()
-            .responses[0]
-            .error_code
-    };
-    assert_eq!(alter("ssl.client.auth", "required".to_owned()), 42);
-    assert_eq!(alter("ssl.keystore.location", files.pem("bob")), 0);
+    for (name, value, code) in [
+        ("ssl.client.auth", "required", 42),
+        ("listener.name.secure.ssl.client.auth", "required", 42),
+        ("listener.name.SECURE.ssl.truststore.location", "new", 42),
+        ("sasl.kerberos.service.name", "kafka", 0),
+        (
+            "listener.name.secure.ssl.keystore.location",
+            &files.pem("bob"),
+            0,
+        ),
+    ] {
+        assert_eq!(alter(&site, name, value), code, "{name}");
+    }
     wait_until("the new key store", || list("").is_ok());
+}
+
+#[test]
+fn a_plaintext_broker_stores_security_configs_and_warns_at_every_start() {
+    let files = Certificates::generate();
+    let (site, _) = site(&files, "PLAINTEXT", "super.users=admin");
+    let configs = [
+        ("ssl.client.auth", "required"),
+        ("listener.name.secure.plain.sasl.jaas.config", PASSWORD),
+        ("listener.name.secure.ssl.keystore.password", PASSWORD),
+    ];
+    let log = || fs::read_to_string(site.log()).unwrap();
+    let warnings = || log().matches("dynamic broker config has no effect").count();
+    let broker = site.start();
+    for (name, value) in configs {
+        assert_eq!(alter(&site, name, value), 0, "{name}");
+    }
+    wait_until("the warnings", || warnings() == configs.len());
+    broker.kill();
+    let _broker = site.start();
+    wait_until("the startup warnings", || warnings() == 2 * configs.len());
+    assert!(!log().contains(PASSWORD));
+}
+
+#[test]
+fn a_misspelt_setting_does_not_leave_a_secured_node_open() {
+    let files = Certificates::generate();
+    let load = |more: &str| {
+        site(&files, "SSL", more);
+        let loaded = NodeConfig::load(&files.directory().join("node/server.properties"), &[]);
+        loaded
+            .map(|_| String::new())
+            .map_err(|error| error.to_string())
+    };
+    for name in [
+        "listener.name.ssl.client.auth",
+        "listener.secure.ssl.client.auth",
+        "listeners.name.secure.ssl.client.auth",
+        "listener.name.secure.authorizer.class.name",
+        "authorizer.class",
+        "authoriser.class.name",
+    ] {
+        assert_rejected(load(&format!("{name}=x")), "unknown security setting");
+    }
+    let authorizer =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    assert_rejected(
+        load(&format!("{authorizer}\nsuper.users=admin")),
+        "User:alice",
+    );
+    load("listener.name.ssl.max.connections=5\nreporter.ssl.protocol=TLS").unwrap();
 }
 
 #[tokio::test]

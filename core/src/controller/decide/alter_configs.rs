@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
-    topic_name::invalid_topic_name,
+    security_configs::SecuredListeners, topic_name::invalid_topic_name,
 };
 use crate::{
     config::{
@@ -320,6 +320,11 @@ fn check_broker(
     let layers = image.layers(context.fixed, broker.unwrap_or(context.node_id));
     validate_dynamic_broker_configs(&layers, configs, broker.is_some())
         .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.message()))?;
+    let secured = SecuredListeners::of(image, context.fixed, broker);
+    let stored = broker.map_or(layers.cluster_default(), |_| layers.per_broker());
+    for record in records {
+        secured.check(record, stored.get(&record.name))?;
+    }
     // With eligible leader replicas the min ISR must be one number that every node knows.
     let min_isr = records
         .iter()

@@ -27,6 +27,7 @@ mod registration;
 mod replace_configs;
 mod replica_dirs;
 mod replica_set;
+pub(crate) mod security_configs;
 mod sweep;
 mod topic_name;
 mod topic_rules;
