@@ -44,6 +44,8 @@ struct Log {
     looked: Option<(i64, i64)>,
     /// The committed end shown last.
     committed: i64,
+    /// The end of its latest snapshot, which holds the entries below. A paused leader may count them after they were trimmed.
+    snapshot_end: i64,
 }
 
 impl Log {
@@ -85,6 +87,7 @@ impl MetadataLogs {
         let ends = (probe.quorum.log_end, probe.quorum.flushed);
         let (before, now) = (log.committed, probe.committed_metadata);
         log.committed = now;
+        log.snapshot_end = probe.quorum.snapshot.unwrap_or(log.snapshot_end);
         if now != before || log.looked != Some(ends) {
             log.looked = Some(ends);
             log.read(disk);
@@ -99,6 +102,9 @@ impl MetadataLogs {
             && change.ends_process()
         {
             log.read(disk);
+        }
+        if let (NodeChange::Wiped, Some(log)) = (change, self.logs.get_mut(&node)) {
+            log.snapshot_end = 0;
         }
         // What a disk held when it was replaced may still be under way to the leader, which counts it: it stays until there is a new log.
         if matches!(change, NodeChange::Started | NodeChange::LostPower { .. })
@@ -129,7 +135,9 @@ impl MetadataLogs {
     pub(super) fn holders(&self, batch: &Held) -> Vec<usize> {
         let holds = |log: &Log| {
             log.at(batch.base)
-                .is_some_and(|own| own.is(batch) && own.is_durable)
+                .map_or(batch.last < log.snapshot_end, |own| {
+                    own.is(batch) && own.is_durable
+                })
         };
         self.logs
             .iter()
@@ -140,8 +148,10 @@ impl MetadataLogs {
 
     /// Returns whether a node holds a batch.
     pub(super) fn holds(&self, node: usize, batch: &Held) -> bool {
-        let own = self.logs.get(&node).and_then(|log| log.at(batch.base));
-        own.is_some_and(|own| own.is(batch))
+        self.logs.get(&node).is_some_and(|log| {
+            log.at(batch.base)
+                .map_or(batch.last < log.snapshot_end, |own| own.is(batch))
+        })
     }
 }
 
