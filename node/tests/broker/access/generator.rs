@@ -362,6 +362,7 @@ impl Generator {
                 _ => text + &"x".repeat(length),
             };
         }
+        text.truncate(text.floor_char_boundary(0x7fff));
         self.length(text.len() as i64, 2);
         self.frame.put_slice(text.as_bytes());
     }

@@ -235,11 +235,12 @@ pub(super) fn verify(process: Process, dir: &Path, brokers: i16) {
         let site = Site::standalone(&dir.join("secured"), SETTINGS);
         fs::rename(dir.join("data"), dir.join("secured/data")).unwrap();
         let process = site.start();
-        let create = |topic| {
+        let error = |topic| {
             Connection::to(process.address())
-                .create_topic(topic, 1, &[])
+                .offset_at(topic, 0, -1)
                 .unwrap()
+                .0
         };
-        assert_eq!(["secrets", "public"].map(create), [29, 0]);
+        assert_eq!(["secrets", "public"].map(error), [29, 3]);
     }
 }
