@@ -205,6 +205,41 @@ fn last_replica_is_offline_until_its_loss_is_accepted() {
 }
 
 #[test]
+fn recovery_keeps_the_records_after_a_gap_between_compacted_segments() {
+    let dir = temp_dir();
+    let site = Site::new(dir.path(), None, "");
+    let (partition, data) = (site.partition("gaps", 0), dir.path().join("data"));
+    let broker = site.start();
+    let mut connection = Connection::to(site.address());
+    connection.await_topic("gaps");
+    for _ in 0..10 {
+        connection.append("gaps", b"old").unwrap();
+    }
+    assert!(broker.stop().success());
+    // As if compaction had removed offsets 3 and 4.
+    let mut bytes = fs::read(partition.join(SEGMENT)).unwrap();
+    let (batch, second) = (bytes.len() / 10, partition.join("00000000000000000005.log"));
+    fs::write(partition.join("cleaner-checkpoint"), "").unwrap();
+    fs::write(partition.join(SEGMENT), &bytes[..3 * batch]).unwrap();
+    fs::write(&second, &bytes[5 * batch..]).unwrap();
+    let output = text(&recover(&data, "-t gaps -p 0"));
+    assert!(output.contains("No flushed record is corrupt"), "{output}");
+
+    bytes[8 * batch + 30] ^= 1;
+    fs::write(&second, &bytes[5 * batch..]).unwrap();
+    let output = text(&recover(&data, "-t gaps -p 0 --accept-data-loss"));
+    assert!(output.contains("loses offsets 8 to 9"), "{output}");
+    let _broker = site.start();
+    await_offline_count(&site.address().to_string(), 0);
+    assert_eq!(
+        Connection::to(site.address())
+            .append("gaps", b"new")
+            .unwrap(),
+        8
+    );
+}
+
+#[test]
 fn replication_prefers_the_plaintext_listener_and_logs_a_mismatch() {
     let dir = temp_dir();
     let mut trio = Trio::new(dir.path(), 9_000, None);

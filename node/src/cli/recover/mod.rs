@@ -95,7 +95,7 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
     let log_start = offsets(&root.join(files::LOG_START))?
         .remove(&name)
         .unwrap_or(0);
-    let scan = scan::scan(root, &name, log_start)?;
+    let scan = scan::scan(root, &name, log_start, flushed)?;
     print(format_args!(
         "{name}: valid records: {}",
         range(scan.start, scan.end)

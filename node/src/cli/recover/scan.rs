@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     io::{self, Read as _, Seek as _, SeekFrom},
+    ops::ControlFlow,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -31,11 +32,33 @@ pub(super) struct Scan {
     pub(super) cut: Option<(String, u64)>,
 }
 
-pub(super) fn scan(root: &Path, name: &TopicPartition, log_start: Offset) -> io::Result<Scan> {
+/// Recovery accepts a gap between compacted segments only below the flushed offset. So the scan starts with the real one, and
+/// lowers it no further than to the base of a corrupt segment.
+pub(super) fn scan(
+    root: &Path,
+    name: &TopicPartition,
+    log_start: Offset,
+    mut flushed: Offset,
+) -> io::Result<Scan> {
+    loop {
+        match attempt(root, name, log_start, flushed)? {
+            ControlFlow::Break(scan) => return Ok(scan),
+            ControlFlow::Continue(lower) => flushed = lower,
+        }
+    }
+}
+
+fn attempt(
+    root: &Path,
+    name: &TopicPartition,
+    log_start: Offset,
+    flushed: Offset,
+) -> io::Result<ControlFlow<Scan, Offset>> {
     let dir = FilePath::root(LogDirId(0)).join(&name.to_string());
     let path = root.join(dir.relative());
     let hint = OpenHint {
         log_start,
+        synced: flushed,
         ..OpenHint::default()
     };
     let mut log = Log::new(name.clone(), dir, Owner(1), Arc::default(), hint);
@@ -60,7 +83,18 @@ pub(super) fn scan(root: &Path, name: &TopicPartition, log_start: Offset) -> io:
                 LogEvent::Notice(Event::TailCut { file, at, .. }) => {
                     cut = Some((file.name().to_owned(), at))
                 }
-                LogEvent::Opened { start, end, .. } => return Ok(Scan { start, end, cut }),
+                LogEvent::Opened { start, end, .. } => {
+                    return Ok(ControlFlow::Break(Scan { start, end, cut }));
+                }
+                LogEvent::Offline { file, .. } if flushed > 0 => {
+                    let base = file
+                        .name()
+                        .strip_suffix(".log")
+                        .and_then(|base| base.parse().ok());
+                    return Ok(ControlFlow::Continue(
+                        base.filter(|base: &Offset| *base < flushed).unwrap_or(0),
+                    ));
+                }
                 LogEvent::Offline { file, reason, .. } => {
                     return Err(failure(
                         &root.join(file.relative()),
