@@ -43,14 +43,15 @@ fn describe(
 ) {
     match record {
         Record::BrokerRegistrationChange(record) => {
+            let is_controlled = record.in_controlled_shutdown == Some(true);
             changes.extend(
                 record
                     .fenced
-                    .and_then(|fenced| fencing(image, record.broker_id, fenced)),
+                    .and_then(|fenced| fencing(image, record.broker_id, fenced, is_controlled)),
             );
         }
         Record::RegisterBroker(record) => {
-            changes.extend(fencing(image, record.broker_id, record.fenced))
+            changes.extend(fencing(image, record.broker_id, record.fenced, false))
         }
         Record::UnregisterBroker(record) => {
             changes.push(MetadataChange::BrokerUnregistered(record.broker_id))
@@ -91,11 +92,16 @@ fn describe(
     }
 }
 
-fn fencing(image: &MetadataImage, broker: NodeId, fenced: bool) -> Option<MetadataChange> {
+fn fencing(
+    image: &MetadataImage,
+    broker: NodeId,
+    fenced: bool,
+    is_controlled: bool,
+) -> Option<MetadataChange> {
     match (image.broker(broker).filter(|before| !before.fenced), fenced) {
-        (Some(before), true) => Some(MetadataChange::BrokerFenced {
+        (Some(_), true) => Some(MetadataChange::BrokerFenced {
             broker,
-            is_controlled: before.in_controlled_shutdown,
+            is_controlled,
         }),
         (None, false) => Some(MetadataChange::BrokerUnfenced(broker)),
         _ => None,
@@ -150,4 +156,63 @@ fn config(
             && !broker_key(&name).is_some_and(ConfigKey::is_applied_dynamically),
         name,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        controller::{
+            decide::{BrokerSession, broker_heartbeat, fence_broker},
+            messages::BrokerHeartbeatRequestData,
+            records::{FeatureLevelV1, METADATA_VERSION, RegisterBrokerV1},
+        },
+        ids::Uuid,
+    };
+
+    #[test]
+    fn crash_during_a_controlled_shutdown_is_not_a_controlled_fence() {
+        let (mut image, broker) = (MetadataImage::new(), NodeId(1));
+        let level = FeatureLevelV1 {
+            name: METADATA_VERSION.into(),
+            level: 1,
+        };
+        let stopping = RegisterBrokerV1 {
+            broker_id: broker,
+            broker_epoch: 7,
+            incarnation_id: Uuid([1; 16]),
+            endpoints: vec![],
+            rack: None,
+            log_dirs: vec![Uuid([2; 16])],
+            features: vec![],
+            fenced: false,
+            in_controlled_shutdown: true,
+        };
+        for record in [Record::from(level), stopping.into()] {
+            let _ = image.replay(&record).unwrap();
+        }
+        let heartbeat = BrokerHeartbeatRequestData {
+            broker_id: 1,
+            broker_epoch: 7,
+            want_shut_down: true,
+            ..Default::default()
+        };
+        let session = BrokerSession {
+            is_valid: true,
+            shutdown_seen: true,
+        };
+        let completed = broker_heartbeat(&image, &heartbeat, session).unwrap();
+        let crashed = fence_broker(&image, broker).unwrap();
+        for (record, is_controlled) in [(&completed.decision.records[0], true), (&crashed, false)] {
+            let mut changes = Vec::new();
+            describe(&image, &StaticConfig::default(), record, &mut changes);
+            assert_eq!(
+                changes,
+                [MetadataChange::BrokerFenced {
+                    broker,
+                    is_controlled
+                }]
+            );
+        }
+    }
 }

@@ -89,7 +89,9 @@ pub fn broker_heartbeat(
     let next = next_state(image, broker, request, caught_up, session);
     let (fenced, leaving, mut sweep) = match next {
         BrokerState::Fenced | BrokerState::MayStop if !broker.fenced => {
-            (Some(true), None, Some(Sweep::Unfit(id)))
+            // Repeating the flag distinguishes a completed shutdown from a crash during one.
+            let completed = broker.in_controlled_shutdown.then_some(true);
+            (Some(true), completed, Some(Sweep::Unfit(id)))
         }
         BrokerState::Active if broker.fenced => (Some(false), None, Some(Sweep::Leaderless)),
         BrokerState::ControlledShutdown if !broker.in_controlled_shutdown => {
