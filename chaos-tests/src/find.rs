@@ -78,9 +78,9 @@ pub(crate) fn run(arguments: &Arguments) -> Outcome {
     }
     baselines.retain(|_, passes| !*passes);
     for (family, seed) in baselines.keys() {
-        println!("{family} {seed:#x} fails without a planted bug");
+        outln!("{family} {seed:#x} fails without a planted bug");
     }
-    println!("{missed} not found");
+    outln!("{missed} not found");
     Ok(missed == 0 && baselines.is_empty())
 }
 
@@ -99,7 +99,7 @@ fn search(
     while found.is_none() {
         let batch: Vec<u64> = seeds.by_ref().take(width).collect();
         if batch.is_empty() {
-            println!(
+            outln!(
                 "{family} {id} NOT FOUND in {runs} runs; other checkers that failed: {unexpected:?}"
             );
             return None;
@@ -129,7 +129,7 @@ fn search(
         width = cores(arguments.jobs).max(1);
     }
     let (seed, checker) = found?;
-    println!("{family} {id} {seed:#x} {checker}, {runs} runs");
+    outln!("{family} {id} {seed:#x} {checker}, {runs} runs");
     Some(seed)
 }
 

@@ -116,7 +116,7 @@ pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
     let seed = run.seed().filter(|_| !run.what.is_file());
     let capsule = run.capsule(seed)?;
     let Some(shrunk) = shrink::shrink(&capsule) else {
-        println!("it does not fail");
+        outln!("it does not fail");
         return Ok(false);
     };
     let mut path = match seed {
@@ -133,7 +133,7 @@ pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
     };
     path.as_mut_os_string().push(".min");
     write(&path, &shrunk.capsule.to_string())?;
-    println!("{}", replayed_from(shrunk.report, &path, &capsule, ""));
+    outln!("{}", replayed_from(shrunk.report, &path, &capsule, ""));
     let faults = |capsule: &Capsule| {
         capsule
             .plan
@@ -142,7 +142,7 @@ pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
             .filter(|fault| !matches!(fault.what, Fault::Limit { .. }))
             .count()
     };
-    println!(
+    outln!(
         "{} faults of {} left after {} runs: {}",
         faults(&shrunk.capsule),
         faults(&capsule),
@@ -151,7 +151,7 @@ pub(crate) fn shrink(arguments: &Shrink) -> Outcome {
     );
     if let Some(file) = &arguments.emit_test {
         write(file, &regression::source(&shrunk.capsule))?;
-        println!("test: {}", file.display());
+        outln!("test: {}", file.display());
         let unplanted = Capsule {
             bug: None,
             ..shrunk.capsule
@@ -177,7 +177,7 @@ pub(crate) fn explain(arguments: &Explain) -> Outcome {
 }
 
 /// Tolerates a reader that takes only the verdict, such as `head`.
-fn print(text: &str) -> io::Result<()> {
+pub(crate) fn print(text: &str) -> io::Result<()> {
     match writeln!(io::stdout(), "{text}") {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         result => result,

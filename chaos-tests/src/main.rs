@@ -1,5 +1,15 @@
 //! The `chaos` command: hunt for failures, replay, shrink and explain them, and drill with planted bugs.
 
+/// Like `println!`, but the command still finishes and returns its verdict if the reader has closed the pipe.
+macro_rules! outln {
+    ($($argument:tt)*) => {
+        if let Err(error) = $crate::investigate::print(&format!($($argument)*)) {
+            eprintln!("cannot write to stdout: {error}");
+            std::process::exit(2);
+        }
+    };
+}
+
 mod find;
 mod investigate;
 
@@ -206,7 +216,7 @@ fn list_bugs() -> Outcome {
         let swarm = drill.map_or("-", |drill| drill.family.name());
         table += &row(bug.id(), bug.name(), swarm, bug.description());
     }
-    print!("{table}");
+    outln!("{}", table.trim_end());
     Ok(true)
 }
 
@@ -232,7 +242,7 @@ fn run_hunt(hunt: &Hunt) -> Outcome {
         let in_time = end.is_none_or(|end| Instant::now() < end);
         in_time && (report.is_ok() || hunt.keep_going)
     })?;
-    println!("{sweep}");
+    outln!("{sweep}");
     Ok(sweep.failed.is_empty())
 }
 
@@ -272,16 +282,16 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         }
         wanted.get() > 0
     })?;
-    println!("{sweep}");
+    outln!("{sweep}");
     let mut missing = sweep.missing(&family.kinds());
     missing.extend(sweep.missing_activities());
     missing.extend(sweep.never_ran(family));
     for kind in &missing {
-        println!("never took effect: {kind}");
+        outln!("never took effect: {kind}");
     }
     let enough = sweep.counted.len() >= usize::try_from(arguments.seeds)?;
     if !enough {
-        println!("too few runs count: {}", sweep.counted.len());
+        outln!("too few runs count: {}", sweep.counted.len());
     }
     let job = Job {
         seeds: first..first.saturating_add(arguments.seeds / 30),
@@ -326,15 +336,15 @@ impl Job<'_> {
                 eprintln!("{seconds:>6}s {runs} runs, {idle} idle, {failed} failed");
             }
             if !report.is_ok() {
-                println!("{report}");
+                outln!("{report}");
                 match self.write_capsule(report) {
-                    Ok(path) => println!("capsule: {}", path.display()),
+                    Ok(path) => outln!("capsule: {}", path.display()),
                     Err(error) => trouble = Some(error),
                 }
             }
             go_on(report)
         });
-        println!("wall time: {:.1} s", began.elapsed().as_secs_f64());
+        outln!("wall time: {:.1} s", began.elapsed().as_secs_f64());
         match trouble {
             Some(error) => Err(error.into()),
             None => Ok(sweep),
@@ -352,7 +362,7 @@ impl Job<'_> {
             |report, _| {
                 runs += 1;
                 if !report.is_ok() {
-                    println!("{report}");
+                    outln!("{report}");
                     failures.push(self.write_capsule(report));
                 }
                 true
@@ -360,9 +370,9 @@ impl Job<'_> {
         );
         let failures: Vec<_> = failures.into_iter().collect::<Result<_, _>>()?;
         for path in &failures {
-            println!("capsule: {}", path.display());
+            outln!("capsule: {}", path.display());
         }
-        println!(
+        outln!(
             "profile {}: {} of {runs} failed",
             profile.name,
             failures.len()
@@ -395,7 +405,7 @@ fn run_drill(arguments: &DrillArguments) -> Outcome {
     let drills = DRILLS.iter().filter(|drill| {
         drill.family == family && (wanted.is_empty() || wanted.contains(&drill.bug))
     });
-    println!("bug | first seed that finds it | seeds that find it | first checker, how often");
+    outln!("bug | first seed that finds it | seeds that find it | first checker, how often");
     // A seed is run without the bug when it first fails with one.
     let mut without = BTreeMap::new();
     let mut all = true;
@@ -405,11 +415,11 @@ fn run_drill(arguments: &DrillArguments) -> Outcome {
                 .entry(seed)
                 .or_insert_with(|| !drill::run(family, seed, None).is_ok())
         });
-        println!("{survey}");
+        outln!("{survey}");
         all &= survey.is_found_as_named();
     }
     let failing = without.values().filter(|fails| **fails).count();
-    println!(
+    outln!(
         "without a bug, of {} seeds: {failing} failed",
         without.len()
     );

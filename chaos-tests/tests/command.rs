@@ -270,3 +270,14 @@ fn mistakes_are_named() {
         assert!(text.contains(message), "{arguments}: {text}");
     }
 }
+
+#[test]
+fn closed_pipe_does_not_change_the_exit_status() {
+    for (arguments, status) in [("bugs", 0), ("find --bug B13 --runs 0", 1)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = Command::new(CHAOS);
+        command.args(arguments.split(' ')).stdout(writer);
+        assert_eq!(output(&mut command, status), "");
+    }
+}
