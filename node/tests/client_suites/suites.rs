@@ -117,7 +117,7 @@ impl Case {
                 .envs([("TESTS", test), ("BROKERS", brokers), ("CI", "true")])
                 .env("RDKAFKA_TEST_CONF", config)
                 .env("KAFKA_PATH", installed.join("kafka"));
-            (format!("| {test}_"), "PASSED")
+            (format!("= Test {test}_"), "PASSED")
         };
         let file = File::create(log).expect("target/ is writable");
         command
