@@ -151,6 +151,6 @@ fn address(config: &BrokerConfig, cluster: &Cluster, node: NodeId) -> Option<Add
     let named = endpoints
         .iter()
         .find(|endpoint| endpoint.name == config.inter_broker_listener());
-    let endpoint = named.or(endpoints.first())?;
+    let endpoint = named.or_else(|| endpoints.first())?;
     Some(Address::new(&endpoint.host, endpoint.port))
 }

@@ -216,12 +216,8 @@ fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Ve
         } else {
             Wait::Commit
         };
-        waits.push((
-            wait(replica.high_watermark),
-            members()
-                .map(linked_since)
-                .fold(SimTime::START, SimTime::max),
-        ));
+        let since = members().map(linked_since).max().unwrap_or(SimTime::START);
+        waits.push((wait(replica.high_watermark), since));
     }
     waits.retain(|(_, since)| *since != SimTime::NEVER);
     waits

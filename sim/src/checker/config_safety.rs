@@ -159,7 +159,7 @@ impl Process {
                 ),
             );
         }
-        self.leads = led.or(leads.then_some((quorum.epoch, self.log_end)));
+        self.leads = led.or_else(|| leads.then_some((quorum.epoch, self.log_end)));
         (self.committed, self.log_end) = (committed, quorum.log_end);
     }
 }

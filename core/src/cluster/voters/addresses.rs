@@ -105,7 +105,7 @@ impl Addresses {
             .iter()
             .find(|endpoint| endpoint.name == self.listener);
         named
-            .or(endpoints.first())
+            .or_else(|| endpoints.first())
             .map(|endpoint| Address::new(&endpoint.host, endpoint.port))
     }
 

@@ -78,6 +78,16 @@ impl Balancer {
         if let Some(obstacle) = plan.obstacle {
             return Err(obstacle);
         }
+        let reply = self.preview(image, plan);
+        let mut records = Vec::new();
+        if include_manual {
+            records.extend(image.release_manual());
+        }
+        records.push(goals.into());
+        Ok(Decision { records, reply }.unless(dry_run))
+    }
+
+    fn preview(&self, image: &MetadataImage, plan: Plan) -> BalanceReport {
         let mut reply = BalanceReport {
             queued: plan.moves.len(),
             obstacle: None,
@@ -92,12 +102,7 @@ impl Balancer {
         reply
             .moves
             .sort_by(|one, other| one.partition.cmp(&other.partition));
-        let mut records = Vec::new();
-        if include_manual {
-            records.extend(image.release_manual());
-        }
-        records.push(goals.into());
-        Ok(Decision { records, reply }.unless(dry_run))
+        reply
     }
 
     fn status(&self, image: &MetadataImage) -> BalanceReport {

@@ -53,7 +53,7 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
     }
 }
 
-fn recover(args: &RecoverArgs) -> io::Result<()> {
+fn check(args: &RecoverArgs) -> io::Result<()> {
     let root = &args.log_dir;
     if args.topic == "__cluster_metadata" {
         return Err(io::Error::other(
@@ -72,6 +72,12 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
             "not a log directory: it has no meta.properties",
         ));
     }
+    Ok(())
+}
+
+fn recover(args: &RecoverArgs) -> io::Result<()> {
+    let root = &args.log_dir;
+    check(args)?;
     let lock = args
         .accept_data_loss
         .then(|| DirLock::take(root, &mut Vec::new()));

@@ -109,7 +109,7 @@ impl Ownership {
                 .iter()
                 .find(|(place, since)| **since < sent && confirmed.owns.contains_key(place));
             if let Some((place, _)) = shared {
-                other.superseded.get_or_insert(Takeover {
+                other.superseded.get_or_insert_with(|| Takeover {
                     at: now,
                     by: key.0,
                     since: began.min(other.began.unwrap_or(began)),

@@ -89,7 +89,7 @@ fn evidence_applies_to_one_incarnation_and_a_reset_admits_only_the_same_node() {
         .controller
         .on_broker_failure(quorum.now, NodeId(2), two, Evidence::Reset);
     let mut restarted = registration_of(2, 8);
-    restarted.log_dirs = vec![crate::ids::Uuid([77; 16]).into()];
+    restarted.log_dirs = vec![Uuid([77; 16]).into()];
     assert_eq!(quorum.register(&restarted).error_code, 101);
     assert!(!broker(&quorum, 2).fenced);
     restarted.log_dirs = registration_of(2, 12).log_dirs;
