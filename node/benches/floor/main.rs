@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|tls|monitoring|start|embedded|memory|groups|compaction|move|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|move|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -38,7 +38,6 @@ mod replicated;
 mod report;
 mod start;
 mod subject;
-mod tls;
 mod work;
 
 use measure::Sample;
@@ -59,9 +58,6 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("monitoring") {
         monitoring::run(&plan, &scratch());
-    }
-    if plan.asks_for("tls") {
-        tls::run(&plan, &scratch());
     }
     if plan.asks_for("start") {
         passed &= start::run(&plan, &scratch());
