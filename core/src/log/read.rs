@@ -265,6 +265,9 @@ impl Log {
 
     /// Turns what an index search found into a place to read from.
     pub(super) fn seek_found(&self, base: Offset, floor: Option<OffsetEntry>) -> Cursor {
+        // A corrupt position past the end would pass for missing data, or for a gap in a compacted log.
+        let written = self.segment_index(base).map(|at| self.segments[at].written);
+        let floor = floor.filter(|entry| Some(entry.position) < written);
         let may_skip = self.may_have_gaps();
         let (at, chain) = match floor {
             Some(entry) => (entry.position, Chain::ending(entry.offset(base), may_skip)),

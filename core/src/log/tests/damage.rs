@@ -163,6 +163,24 @@ fn missing_and_empty_indexes_are_built_again() {
     }
 }
 
+/// Found by seed 0x29.
+#[test]
+fn index_position_past_the_end_of_a_segment_does_not_fail_a_read() {
+    let (mut disk, hint, _) = folder();
+    let name = "00000000000000000000.index";
+    let mut index = disk.files(&dir()).remove(name).unwrap();
+    for entry in index.chunks_mut(8) {
+        entry[5] ^= 1;
+    }
+    disk.damage(&dir().join(name), Some(index));
+    let mut host = Host::opened(disk, small_config(), hint);
+    for offset in (0..host.log.end()).rev() {
+        let request = host.request(offset);
+        let slice = host.read(request).unwrap();
+        assert!((slice.base_offset..slice.next_offset).contains(&offset));
+    }
+}
+
 /// Found by seed 0xf0c5060002.
 #[test]
 fn zeroed_time_index_of_the_active_segment_is_rebuilt_without_a_gap() {
