@@ -24,6 +24,17 @@ impl Kcat {
         }
     }
 
+    /// Returns the size of the ISR of a topic's first partition.
+    pub(crate) fn isr_size(&self, topic: &str) -> Option<usize> {
+        let output = self
+            .run(30, &["-L", "-J", "-t", topic], Lines::default())
+            .ok()?;
+        let json: Value = serde_json::from_slice(&output.stdout).ok()?;
+        json["topics"][0]["partitions"][0]["isrs"]
+            .as_array()
+            .map(Vec::len)
+    }
+
     /// Runs kcat for at most `seconds`, with lines for its input.
     fn run(&self, seconds: u64, arguments: &[&str], input: Lines) -> Result<Output, String> {
         let mut command = Command::new("timeout");

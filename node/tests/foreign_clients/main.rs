@@ -10,6 +10,7 @@
 
 mod cases;
 mod defaults;
+mod embedded;
 mod kcat;
 mod matrix;
 mod rolling;
@@ -41,6 +42,11 @@ fn main() -> ExitCode {
     matrix::run(&mut suite, &wanted);
     cases::run(&mut suite, &wanted);
     defaults::run(&mut suite, &wanted, &tools, &work, kafka.as_deref());
+    if !against_kafka && wanted("embedded_cluster") {
+        suite.check("embedded_cluster: kcat", |_| {
+            embedded::kill_and_restart().map_err(|error| error.to_string())
+        });
+    }
     if !against_kafka && wanted("rolling_restart") {
         rolling::run(&mut suite, &tools, &work.join("rolling"));
     }
