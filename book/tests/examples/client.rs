@@ -220,6 +220,31 @@ fn commit_of_a_member_that_lost_its_session_is_rejected() {
 }
 
 #[test]
+fn rewind_under_latest_neither_skips_nor_repeats() {
+    let simulation = Simulation::new().brokers(1).topic("in", 1).seeds(1);
+    simulation.check(async |sim| {
+        let client = sim.client();
+        let mut producer = client.transactional_producer("p").await?;
+        for (group, commits, expected) in [("aborts", false, "a"), ("commits", true, "b")] {
+            let mut consumer = client.consumer(group, &["in"])?;
+            sim.sleep(Duration::from_secs(5)).await;
+            let records = ["a", "b"].map(|text| Record::new("in", text));
+            client.producer()?.send_all(records).await?;
+            let mut transaction = producer.begin().await?;
+            transaction.send_offsets([&consumer.recv().await?])?;
+            if commits {
+                transaction.commit().await?;
+            } else {
+                transaction.abort().await?;
+            }
+            consumer.rewind();
+            assert_eq!(consumer.recv().await?.text(), expected);
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn invalid_arguments_are_named() {
     Simulation::new()
         .brokers(1)

@@ -4,7 +4,7 @@ use std::{
 };
 
 use seedlog_core::{
-    client::{ConsumeFault, ConsumerEvent, GroupConsumer, GroupEvent, GroupMetadata},
+    client::{ConsumeFault, ConsumerEvent, GroupConsumer, GroupEvent, GroupMetadata, OffsetReset},
     ids::{Offset, TopicName, TopicPartition},
     protocol::ErrorCode,
 };
@@ -51,6 +51,8 @@ impl Consumer {
         config.group_id = group.to_owned();
         config.topics = topics.iter().copied().map(TopicName::new).collect();
         let state = Consuming {
+            resets_to_latest: matches!(settings.consumer.offset_reset, OffsetReset::Latest),
+            rewind_to: Offsets::new(),
             machine: GroupConsumer::new(settings.client, settings.consumer, config)
                 .with_isolation_level(settings.isolation),
             group: group.to_owned(),
@@ -103,8 +105,18 @@ impl Consumer {
     }
 
     /// Rejoins the group and resumes at the committed offsets. Call it after a transaction has aborted.
+    ///
+    /// Under `auto.offset.reset=latest`, if it regains a partition that has no committed offset, it commits the offset at which it
+    /// had started and resumes there.
     pub fn rewind(&mut self) {
-        self.session.update(|state, _| state.machine.rejoin());
+        self.session.update(|state, _| {
+            if state.resets_to_latest
+                && let Some(assignment) = &mut state.assignment
+            {
+                state.rewind_to.append(&mut assignment.reset_offsets);
+            }
+            state.machine.rejoin();
+        });
     }
 
     /// Leaves the group. A consumer that is only dropped keeps its partitions until its session expires.
@@ -120,6 +132,9 @@ impl Consumer {
 }
 
 struct Consuming {
+    resets_to_latest: bool,
+    /// During a rewind, where partitions without a committed offset resume.
+    rewind_to: Offsets,
     machine: GroupConsumer,
     group: String,
     topics: String,
@@ -132,6 +147,8 @@ struct Consuming {
 struct Assignment {
     member: Arc<GroupMetadata>,
     positions: BTreeMap<TopicPartition, Option<Offset>>,
+    /// The offsets that `auto.offset.reset` chose.
+    reset_offsets: Offsets,
     buffer: VecDeque<Message>,
     buffer_bytes: usize,
     /// Returned once the buffer is empty.
@@ -161,6 +178,7 @@ impl Assignment {
                 partition, offset, ..
             }) => {
                 runtime.trace(format_args!("auto.offset.reset chose {partition}@{offset}"));
+                self.reset_offsets.insert(partition.clone(), offset);
                 self.positions.insert(partition, Some(offset));
             }
             // After a deletion the member rejoins.
@@ -230,6 +248,17 @@ impl Consuming {
         Some(Ok(messages))
     }
 
+    /// A second reset to the log end would skip the rewound messages. Committing their offset any earlier could overwrite a
+    /// transaction's commit.
+    fn finish_rewind(&mut self, committed: &BTreeMap<TopicPartition, Option<Offset>>) {
+        for (partition, offset) in std::mem::take(&mut self.rewind_to) {
+            if committed.get(&partition) == Some(&None) {
+                self.machine.store_offset(&partition, offset);
+                self.machine.rejoin();
+            }
+        }
+    }
+
     fn pause_if_full(&mut self) {
         self.machine
             .set_paused(self.assignment.as_ref().is_some_and(|assignment| {
@@ -279,9 +308,11 @@ impl State for Consuming {
                 generation,
                 offsets,
             } => {
+                self.finish_rewind(&offsets);
                 let assignment = self.assignment.insert(Assignment {
                     member: Arc::new(GroupMetadata::member(&self.group, &member_id, generation)),
                     positions: offsets,
+                    reset_offsets: Offsets::new(),
                     buffer: VecDeque::new(),
                     buffer_bytes: 0,
                     read_error: None,
