@@ -13,9 +13,10 @@ const NO_AUTO_CREATE: &str = "noautocreate";
 /// A cluster whose clients must authenticate.
 const SASL: &str = "sasl";
 const SASL_BROKER: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
-    listener.name.plaintext.sasl.enabled.mechanisms=SCRAM-SHA-256\nconnections.max.reauth.ms=10000\n\
+    listener.name.plaintext.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\nconnections.max.reauth.ms=10000\n\
+    listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_client=test;\n\
     seedlog.scram.initial.users=SCRAM-SHA-256=[name=client,password=test]\n";
-const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=SCRAM-SHA-256\nsasl.username=client\nsasl.password=test\n";
+const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.username=client\nsasl.password=test\n";
 
 /// These tests change ACLs or broker configs, or expect to see no other test's groups.
 const ISOLATED: [&str; 4] = ["0081", "0109", "0115", "0119"];
