@@ -38,13 +38,16 @@ impl Checker for AckHonest {
                 continue;
             }
             for member in partition.isr.iter().filter_map(|id| ghost.node(*id)) {
-                let excused = ghost.is_beyond(member)
-                    || ghost.has_gap(member, place)
-                    || ghost
-                        .replica_sets
-                        .was_added_since(member, place, partition.partition_epoch);
+                let excused = ghost.is_beyond(member) || ghost.has_gap(member, place);
                 let safe = ghost.safe_end(member, place, partition.leader_epoch);
                 if !excused && safe.is_some_and(|safe| safe < now) {
+                    if ghost
+                        .replica_sets
+                        .was_added_since(member, place, partition.partition_epoch)
+                    {
+                        verdict.allow("leader's ISR predates the re-adding of a replica");
+                        continue;
+                    }
                     if ghost.was_given_up_after(place, partition.leader_epoch, now) {
                         verdict.allow("deposed leader counted a fetch from before an allowed loss");
                         continue;

@@ -77,7 +77,7 @@ impl BoundedProgress {
         let before = std::mem::take(waits);
         for replica in replicas.iter().filter(|replica| !replica.offline) {
             let Some(place) = replica.place else { continue };
-            for (wait, healthy_since) in due(ghost, node, place, replica) {
+            for (wait, healthy_since) in due(ghost, node, place, replica, now) {
                 let key = (place, replica.leader_epoch, wait);
                 let since = before.get(&key).copied().unwrap_or(now);
                 waits.insert(key, since);
@@ -96,6 +96,10 @@ impl BoundedProgress {
                             node + 1
                         ),
                     );
+                } else if matches!(wait, Wait::CommitPastFollower(_))
+                    && since.plus_millis(SLACK_MS) < now
+                {
+                    verdict.allow("high watermark held by a follower outside the ISR");
                 }
             }
         }
@@ -151,7 +155,13 @@ fn dead_members(ghost: &Ghost, isr: &[usize]) -> Vec<(Wait, SimTime)> {
 }
 
 /// Returns the steps that a replica waits for, each with the time since which the nodes that it needs are healthy.
-fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Vec<(Wait, SimTime)> {
+fn due(
+    ghost: &Ghost,
+    node: usize,
+    place: Place,
+    replica: &PartitionProbe,
+    now: SimTime,
+) -> Vec<(Wait, SimTime)> {
     let health = |node| ghost.health.of(node);
     let isr: Vec<usize> = replica
         .isr
@@ -207,11 +217,7 @@ fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Ve
         && isr.len() >= min_isr
         && !members().any(|member| lags(member, replica.high_watermark))
     {
-        let is_held = replica
-            .follower_ends
-            .iter()
-            .any(|(id, end)| *end <= replica.high_watermark && !replica.maximal_isr.contains(id));
-        let wait = if is_held {
+        let wait = if is_held_by_follower(ghost, node, replica, now) {
             Wait::CommitPastFollower
         } else {
             Wait::Commit
@@ -221,6 +227,21 @@ fn due(ghost: &Ghost, node: usize, place: Place, replica: &PartitionProbe) -> Ve
     }
     waits.retain(|(_, since)| *since != SimTime::NEVER);
     waits
+}
+
+/// Whether a follower outside the ISR may hold the high watermark. One that has been down for the lag time cannot.
+fn is_held_by_follower(ghost: &Ghost, node: usize, replica: &PartitionProbe, now: SimTime) -> bool {
+    let leader = ghost.health.of(node);
+    let lag_ms = leader.millis("replica.lag.time.max.ms", 30_000);
+    replica.follower_ends.iter().any(|(id, end)| {
+        let down_since = ghost
+            .node(*id)
+            .and_then(|follower| ghost.health.of(follower).down_since);
+        *end <= replica.high_watermark
+            && !replica.maximal_isr.contains(id)
+            && down_since
+                .is_none_or(|since| now <= since.max(leader.healthy_since()).plus_millis(lag_ms))
+    })
 }
 
 #[cfg(test)]

@@ -4,7 +4,10 @@
 use seedlog_core::{event::Event, ids::NodeId};
 
 use super::{Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place};
+use crate::{ghost::Ghost, history::Place, time::SimTime};
+
+/// Covers a refusal that is still on its way when its fault ends.
+const REFUSAL_DELAY_MS: u64 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Healing {
@@ -28,7 +31,7 @@ impl Checker for Healing {
                 event: Event::NodeDown { node: id },
             } if ghost
                 .node(*id)
-                .is_some_and(|peer| !may_look_dead(ghost, node, peer)) =>
+                .is_some_and(|peer| !may_look_dead(ghost, node, peer, verdict.at())) =>
             {
                 verdict.fail(
                     "a node that accepts connections is not declared dead",
@@ -115,7 +118,9 @@ impl Checker for Healing {
 }
 
 /// A second reset may hit the reconnect, which then looks refused.
-fn may_look_dead(ghost: &Ghost, observer: usize, peer: usize) -> bool {
-    let peer = ghost.health.of(peer);
-    peer.has_refused || peer.resets + ghost.health.of(observer).resets > 1
+fn may_look_dead(ghost: &Ghost, observer: usize, peer: usize, now: SimTime) -> bool {
+    let (observer, peer) = (ghost.health.of(observer), ghost.health.of(peer));
+    let healed = peer.healthy_since().max(observer.undisturbed_since());
+    (peer.has_refused || peer.resets + observer.resets > 1)
+        && now <= healed.plus_millis(REFUSAL_DELAY_MS)
 }
