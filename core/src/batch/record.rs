@@ -102,6 +102,11 @@ impl<'a> Records<'a> {
         }
     }
 
+    /// Returns the records as they read once the batch's `LogAppendTime` flag is cleared, if it is set.
+    pub(super) fn without_append_time(mut self) -> Option<Self> {
+        self.append_time.take().map(|_| self)
+    }
+
     /// Gives the size of the records without compression.
     pub fn unpacked_size(&self) -> usize {
         self.data.len()

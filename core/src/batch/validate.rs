@@ -182,13 +182,17 @@ impl Validator {
             _ => self.decompressor.output(),
         };
         let records = Records::decompressed(batch.header(), Cow::Borrowed(data));
-        let walked = walk(batch.header(), &records, rules, now_ms).await?;
+        let mut walked = walk(batch.header(), &records, rules, now_ms).await?;
         let append_time = (rules.timestamp_type == TimestampType::LogAppendTime).then_some(now_ms);
         let target = rules.compression.unwrap_or_else(|| Compression::of(codec));
         let rewrite_cost = data.len().saturating_mul(COMPRESSION_COST);
         if target.codec() != codec || walked.is_irregular {
             self.work = self.work.saturating_add(rewrite_cost);
             return Ok(rebuild(&batch, &records, target, append_time).await?);
+        }
+        // Clearing a client's flag uncovers the records' own timestamps, which Kafka does not check.
+        if let Some(records) = records.without_append_time() {
+            walked.max_timestamp = largest_timestamp(&records).await;
         }
         let body = match framing {
             Framing::Standard => None,
@@ -385,6 +389,18 @@ async fn walk(
     } else {
         Err(BatchError::Rejected { errors })
     }
+}
+
+async fn largest_timestamp(records: &Records<'_>) -> i64 {
+    let mut largest = NO_TIMESTAMP;
+    let mut pace = Pace::default();
+    for record in records.iter().flatten() {
+        largest = largest.max(record.timestamp);
+        if pace.is_due(record.work()) {
+            pause().await;
+        }
+    }
+    largest
 }
 
 fn reject_reason(

@@ -232,6 +232,19 @@ fn log_append_time_asks_nothing_of_the_producers_clock() {
 }
 
 #[test]
+fn max_timestamp_covers_the_records_when_a_clients_append_time_is_removed() {
+    let claimed = fixture_builder(Compression::None)
+        .log_append_time(1)
+        .build()
+        .unwrap();
+    let stored = check(&claimed, &ProduceRules::default())
+        .unwrap()
+        .to_bytes();
+    let honest = fixture_builder(Compression::None).build().unwrap();
+    assert_eq!(stored, honest);
+}
+
+#[test]
 fn client_may_not_stamp_a_batch_that_the_broker_stamps() {
     let claimed = fixture_builder(Compression::None)
         .log_append_time(NOW_MS)
