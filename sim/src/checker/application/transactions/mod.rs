@@ -42,7 +42,18 @@ impl Transactions {
                 .verdict("ExactlyOnce")
                 .allow("loop resumed from a deposed coordinator's offset");
         }
-        if let Err(violation) = self.history.observe(observation) {
+        let mut observation = observation.clone();
+        // A restarted replica reports its checkpointed high watermark, but may know that later markers were committed.
+        if let TransactionObservation::Bounds {
+            place,
+            last_stable,
+            high_watermark,
+        } = &mut observation
+            && last_stable <= high_watermark
+        {
+            *high_watermark = context.ghost.committed_end(*place).max(*high_watermark);
+        }
+        if let Err(violation) = self.history.observe(&observation) {
             self.report(context, violation);
         }
     }
