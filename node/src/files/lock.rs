@@ -4,7 +4,6 @@ use std::{
     collections::BTreeSet,
     fs::{self, File, OpenOptions},
     io,
-    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Mutex,
 };
@@ -27,30 +26,24 @@ pub(crate) struct DirLock {
     _claim: Claim,
 }
 
-/// Device and inode of the log directories in use by this process.
-static CLAIMED: Mutex<BTreeSet<(u64, u64)>> = Mutex::new(BTreeSet::new());
+/// Canonical paths of the log directories in use by this process.
+static CLAIMED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 /// Excludes the other nodes of this process, which an fcntl lock does not. An flock would, but on NFS the two conflict.
 #[derive(Debug)]
-struct Claim {
-    id: (u64, u64),
-    /// Keeps the inode number from being reused if the directory is removed.
-    _dir: File,
-}
+struct Claim(PathBuf);
 
 impl Claim {
     fn take(dir: &Path) -> io::Result<Option<Self>> {
-        let dir = File::open(dir)?;
-        let metadata = dir.metadata()?;
-        let id = (metadata.dev(), metadata.ino());
-        let is_free = locked(&CLAIMED).insert(id);
-        Ok(is_free.then(|| Self { id, _dir: dir }))
+        let dir = dir.canonicalize()?;
+        let is_free = locked(&CLAIMED).insert(dir.clone());
+        Ok(is_free.then(|| Self(dir)))
     }
 }
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        locked(&CLAIMED).remove(&self.id);
+        locked(&CLAIMED).remove(&self.0);
     }
 }
 
