@@ -97,7 +97,10 @@ impl Partition {
         planted: PlantedSet,
     ) -> Result<FetchGrant, FetchRefusal> {
         let leader_only = match claim.reader {
-            Reader::Consumer { leader_only } => leader_only,
+            // An only replica has no leader to follow: until it is elected, its high watermark is an old checkpoint.
+            Reader::Consumer { leader_only } => {
+                leader_only || self.assignment().replicas.len() == 1
+            }
             Reader::Follower(_) => true,
         };
         let known = claim.current_leader_epoch;
