@@ -257,7 +257,7 @@ fn run_focus(focus: &Focus) -> Outcome {
                 bug: planted(focus.planted.as_deref())?,
                 out: &focus.out,
             };
-            passes &= job.run_profile(profile)?;
+            passes &= job.run_profile(profile, |_| {})?;
         }
     }
     Ok(passes)
@@ -275,7 +275,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         out: &arguments.out,
     };
     let wanted = Cell::new(arguments.seeds);
-    let sweep = job.run(|report| {
+    let mut sweep = job.run(|report| {
         // Others take the place of idle runs.
         if Busy::of(report).reaches(&BUSY) || !report.is_ok() {
             wanted.set(wanted.get().saturating_sub(1));
@@ -285,10 +285,6 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     outln!("{sweep}");
     let mut missing = sweep.missing(&family.kinds());
     missing.extend(sweep.missing_activities());
-    missing.extend(sweep.never_ran(family));
-    for kind in &missing {
-        outln!("never took effect: {kind}");
-    }
     let enough = sweep.counted.len() >= usize::try_from(arguments.seeds)?;
     if !enough {
         outln!("too few runs count: {}", sweep.counted.len());
@@ -302,7 +298,11 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         .iter()
         .filter(|profile| profile.family == family && !job.seeds.is_empty())
     {
-        passes &= job.run_profile(profile)?;
+        passes &= job.run_profile(profile, |report| sweep.add_coverage(report))?;
+    }
+    missing.extend(sweep.never_ran(family));
+    for kind in &missing {
+        outln!("never took effect: {kind}");
     }
     Ok(passes && enough && missing.is_empty())
 }
@@ -352,7 +352,7 @@ impl Job<'_> {
     }
 
     /// Runs a profile once for each seed. Returns whether all runs passed.
-    fn run_profile(&self, profile: &Profile) -> Outcome {
+    fn run_profile(&self, profile: &Profile, mut each: impl FnMut(&Report)) -> Outcome {
         let (mut runs, mut failures) = (0, Vec::new());
         let seeds = self.seeds.clone().map(|run| profile.seed(run));
         sweep::run(
@@ -361,6 +361,7 @@ impl Job<'_> {
             |seed| drill::run(self.family, seed, self.bug),
             |report, _| {
                 runs += 1;
+                each(report);
                 if !report.is_ok() {
                     outln!("{report}");
                     failures.push(self.write_capsule(report));

@@ -133,15 +133,20 @@ impl Sweep {
             sum.effective += tally.effective;
             sum.refused += tally.refused;
         }
+        self.with_applications += usize::from(!report.activity.is_empty());
+        self.add_coverage(report);
+        for (what, count) in &report.findings.allowed {
+            *self.allowed.entry(what).or_default() += count;
+        }
+    }
+
+    /// Counts the APIs, jobs and audits of a run, but not the run itself.
+    pub fn add_coverage(&mut self, report: &Report) {
         for (name, count) in &report.tally.events {
             *self.events.entry(name).or_default() += count;
         }
-        self.with_applications += usize::from(!report.activity.is_empty());
         for (name, count) in &report.activity {
             *self.activity.entry(name).or_default() += count;
-        }
-        for (what, count) in &report.findings.allowed {
-            *self.allowed.entry(what).or_default() += count;
         }
     }
 
