@@ -302,3 +302,27 @@ fn last_replica_is_neither_discarded_nor_elected() {
         0
     );
 }
+
+const READ_ERROR_THEN_RESTART: &str = r#"
+# seed: 0xd7
+# lasting-ms: 9068
+# fails: HWMonotonicView, the end of a log, as told to clients, does not go back
+{"when":{"At":6428},"what":{"Disk":{"node":0,"fault":{"FailRead":{"file":"*","times":1}}}}}
+{"when":{"At":5343},"what":{"Disk":{"node":0,"fault":{"FailSync":{"file":"*checkpoint*","times":1}}}}}
+{"when":{"At":2842},"what":{"Disk":{"node":0,"fault":{"FailRead":{"file":"*.log","times":1}}}}}
+{"when":{"At":5263},"what":{"PowerLoss":{"node":0,"down_ms":5,"survival":"Mixed"}}}
+{"when":{"At":6601},"what":{"PowerLoss":{"node":0,"down_ms":15,"survival":"Mixed"}}}
+{"when":{"At":4061},"what":{"Audit":{"audit":"Defaults","place":4}}}
+{"when":{"At":0},"what":{"Limit":{"part":"overtime-ms","to":0}}}
+{"when":{"At":0},"what":{"Limit":{"part":"topic t1","to":0}}}
+{"when":{"At":0},"what":{"Limit":{"part":"readers","to":1}}}
+{"when":{"At":0},"what":{"Limit":{"part":"producers 3","to":0}}}
+{"when":{"At":0},"what":{"Limit":{"part":"producers 2","to":0}}}
+{"when":{"At":0},"what":{"Limit":{"part":"producers 0","to":0}}}
+{"when":{"At":0},"what":{"Limit":{"part":"topic t0","to":0}}}
+"#;
+
+#[test]
+fn only_replica_serves_no_stale_high_watermark_before_it_leads() {
+    seedlog_chaos_tests::regression::check(file!(), READ_ERROR_THEN_RESTART);
+}
