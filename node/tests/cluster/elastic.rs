@@ -194,13 +194,7 @@ fn await_records(member: &mut Running) {
 
 pub(crate) fn reassignment_tool(setting: &Setting) -> String {
     let (mut trio, applications) = start(setting);
-    Connection::to(trio.addresses()[0]).configure_brokers("seedlog.balance.auto.enable", "false");
-    let added = trio.add_broker();
-    trio.start(&[added]);
-    let mut leader = Connection::to(trio.addresses()[trio.leader(0) - 1]);
-    for _ in 0..80 {
-        leader.append(TOPIC, &[7; 50_000]).expect("a response");
-    }
+    add_idle_broker_and_fill(&mut trio);
     let records = trio.log_bytes(trio.leader(0), 0);
     let file = setting.folder.join("plan.json");
     let run = |json: &str, arguments: &str, expected: &str| {
@@ -224,11 +218,6 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
             expected,
         )
     };
-    let await_isr = |size: usize| {
-        trio.wait_for("the new ISR", || {
-            (trio.places()?.partitions[&0].in_sync.len() == size).then_some(())
-        })
-    };
     run(
         &format!(r#"{{"version":1,"topics":[{{"topic":"{TOPIC}"}}]}}"#),
         "--generate --broker-list 2,3,4 --topics-to-move-json-file FILE",
@@ -245,7 +234,7 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
 
     let begin = Instant::now();
     let output = tool(&[4], "--execute --throttle 400000", "Successfully started");
-    await_isr(1);
+    await_isr(&trio, 1);
     let took = begin.elapsed();
     assert!(
         took > Duration::from_secs(8),
@@ -265,12 +254,27 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
         "Successfully started",
     );
     wait_until("the move back", || !trio.has_log(4, 0));
-    await_isr(3);
+    await_isr(&trio, 3);
     assert!(
         (1..=3).all(|id| trio.log_bytes(id, 0) == records),
         "the replicas differ"
     );
 
+    unregister_added_broker(&mut trio, &applications);
+    format!("4 MB at 400 kB/s moved in {took:.1?}, including the tool's start")
+}
+
+fn add_idle_broker_and_fill(trio: &mut Trio) {
+    Connection::to(trio.addresses()[0]).configure_brokers("seedlog.balance.auto.enable", "false");
+    let added = trio.add_broker();
+    trio.start(&[added]);
+    let mut leader = Connection::to(trio.addresses()[trio.leader(0) - 1]);
+    for _ in 0..80 {
+        leader.append(TOPIC, &[7; 50_000]).expect("a response");
+    }
+}
+
+fn unregister_added_broker(trio: &mut Trio, applications: &Applications) {
     trio.kill(&[4]);
     applications
         .offline_tool(
@@ -278,6 +282,11 @@ pub(crate) fn reassignment_tool(setting: &Setting) -> String {
             &["unregister", "--id", "4", "-b", applications.bootstrap()],
         )
         .finish();
-    await_registered(&trio, 3);
-    format!("4 MB at 400 kB/s moved in {took:.1?}, including the tool's start")
+    await_registered(trio, 3);
+}
+
+fn await_isr(trio: &Trio, size: usize) {
+    trio.wait_for("the new ISR", || {
+        (trio.places()?.partitions[&0].in_sync.len() == size).then_some(())
+    });
 }

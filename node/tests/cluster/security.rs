@@ -399,6 +399,12 @@ fn links_and_stores(setting: &Setting) -> String {
         "INSIDE:SSL,CONTROLLER:SASL_SSL",
         stores.each_ref().map(String::as_str),
     );
+    records_survive_a_restart(&mut cluster);
+    cluster.logs();
+    "PKCS#12, converted JKS and encrypted PEM; 10 MB survive a kill of all nodes".to_owned()
+}
+
+fn records_survive_a_restart(cluster: &mut Cluster) {
     let lines: String = (0..20_000).map(|line| format!("{line:0500}\n")).collect();
     cluster
         .run(ALICE, "produce -t t -p 0", &lines)
@@ -409,6 +415,4 @@ fn links_and_stores(setting: &Setting) -> String {
             .run(ALICE, "consume -t t --from-beginning --exit-at-end", "")
             .is_ok_and(|read| read == lines)
     });
-    cluster.logs();
-    "PKCS#12, converted JKS and encrypted PEM; 10 MB survive a kill of all nodes".to_owned()
 }

@@ -321,7 +321,7 @@ fn check_broker(
     validate_dynamic_broker_configs(&layers, configs, broker.is_some())
         .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, error.message()))?;
     let secured = SecuredListeners::of(image, context.fixed, broker);
-    let stored = broker.map_or(layers.cluster_default(), |_| layers.per_broker());
+    let stored = broker.map_or_else(|| layers.cluster_default(), |_| layers.per_broker());
     for record in records {
         secured.check(record, stored.get(&record.name))?;
     }
