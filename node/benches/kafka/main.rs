@@ -44,6 +44,15 @@ fn main() {
     for workloads in selected.chunk_by(|a, b| a.brokers == b.brokers) {
         let clusters = [Product::Seedlog, Product::Kafka]
             .map(|product| Cluster::start(product, workloads[0].brokers, &dir));
+        // A new JVM compiles for so long that two rounds can agree before it is warm.
+        for _ in 0..WARM_UP_ROUNDS_MAX {
+            load::measure(
+                &clusters[1],
+                workloads[0],
+                Flush::Never,
+                5 * workloads[0].brokers as usize,
+            );
+        }
         for workload in workloads {
             compare(&clusters, workload, &mut report);
         }
