@@ -226,3 +226,23 @@ fn client_that_wants_share_groups_is_told_of_once_a_minute() {
     host.ask(6, &request);
     assert_eq!(host.events.iter().filter(is_it).count(), 2);
 }
+
+#[test]
+fn session_counts_min_bytes_over_partitions_that_were_not_due() {
+    let mut host = restarted();
+    host.release_reads();
+    let mut request = long_poll("a", (0, 0));
+    request.topics.extend(long_poll("b", (0, 0)).topics);
+    request.max_wait_ms = 0;
+    let session = host.ask_on(OTHER, 11, &request).unwrap().session_id;
+    let mut request = long_poll("a", (session, 1));
+    request.topics.clear();
+    request.min_bytes = 1500;
+    assert!(host.ask_on(OTHER, 11, &request).is_none());
+    let value = "x".repeat(1000);
+    for (topic, responses) in [("a", 0), ("b", 1)] {
+        send(&mut host, CLIENT, 9, &produce_request(topic, 0, &[&value]));
+        assert_eq!(host.sent.len(), responses);
+    }
+    assert!(host.sent[0].len() > 2000);
+}

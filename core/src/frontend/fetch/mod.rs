@@ -234,7 +234,9 @@ pub(super) fn on_news(
         let enough = match news {
             News::Changed => true,
             News::Grown if fetching.sender.follower().is_none() => false,
-            News::Committed | News::Grown => fetching.would_be_enough(services, slot),
+            News::Committed | News::Grown => {
+                frontend.fetches.would_be_enough(services, id, slot, keys)
+            }
         };
         if enough {
             again(frontend, services, id, false);

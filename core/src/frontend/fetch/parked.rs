@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Fetching, Key, disk_reads::DiskReads};
+use super::{Fetching, Key, Services, disk_reads::DiskReads};
 use crate::{
     ids::ConnectionId,
     log::ReadId,
@@ -151,12 +151,29 @@ impl ParkedFetches {
         self.fetches.get_mut(&id)
     }
 
+    /// Returns whether a parked request needs a new round, now that one of its partitions has more.
+    pub(super) fn would_be_enough(
+        &mut self,
+        services: &mut Services<'_>,
+        id: u64,
+        slot: SlotId,
+        keys: &[Key],
+    ) -> bool {
+        let fetching = self.fetches.get_mut(&id).expect("the request is parked");
+        let at = fetching.locate(&self.sessions, slot, keys);
+        at.is_none_or(|at| fetching.would_be_enough(services, slot, at))
+    }
+
     pub(super) fn take(&mut self, id: u64) -> Option<Fetching> {
         let fetching = self.fetches.remove(&id)?;
         self.by_connection.remove(&fetching.call.token.connection);
-        self.deadlines.remove(&(fetching.deadline, id));
+        let was_parked = self.deadlines.remove(&(fetching.deadline, id));
         self.disk_reads
             .dequeue(id, fetching.sender.follower().is_some());
+        // A request comes here once per disk read, so it must not visit all its partitions.
+        if !was_parked {
+            return Some(fetching);
+        }
         for slot in fetching.slots() {
             if let Some(waiting) = self.by_slot.get_mut(&slot) {
                 waiting.remove(&id);

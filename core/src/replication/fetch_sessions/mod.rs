@@ -206,6 +206,11 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
+    /// Returns what a session last requested of a partition.
+    pub(crate) fn wanted(&self, session_id: i32, key: &K) -> Option<&W> {
+        Some(&self.sessions.get(&session_id)?.entries.get(key)?.wanted)
+    }
+
     /// Notes that a partition has something new: records, a high watermark, a log start, a leader epoch. The requests of
     /// its [`FetchSessions::watchers`] are to be looked at.
     pub fn changed(&mut self, key: &K) {

@@ -1,5 +1,9 @@
 //! One Fetch request under way.
 
+mod long_poll;
+
+use std::collections::BTreeMap;
+
 use std::sync::Arc;
 
 use super::{Key, NodeId, Place, READ_COMMITTED, preferred};
@@ -103,6 +107,8 @@ pub(super) struct Fetching {
     pub(super) sender: Sender,
     pub(super) context: FetchContext<Key, FetchPartition>,
     pub(super) places: Vec<Place>,
+    /// Positions in `places`; built when a parked request first gets news.
+    by_slot: BTreeMap<SlotId, usize>,
     pub(super) deadline: Instant,
     /// Whether the wait is over and whatever is there must do.
     pub(super) last_round: bool,
@@ -134,6 +140,7 @@ impl Fetching {
             sender,
             context,
             places: Vec::new(),
+            by_slot: BTreeMap::new(),
             deadline,
             last_round,
             is_noted: false,
@@ -165,6 +172,7 @@ impl Fetching {
         services: &Services<'_>,
         sessions: &FetchSessions<Key, FetchPartition>,
     ) {
+        self.by_slot.clear();
         self.cursor = 0;
         self.bytes = 0;
         self.memory = 0;
@@ -401,78 +409,5 @@ impl Fetching {
     fn refuse(&mut self, code: ErrorCode) {
         self.places[self.cursor].refuse(code);
         self.is_telling = true;
-    }
-
-    /// Returns whether the answer is worth sending now.
-    pub(super) fn is_enough(&self, reads_near: bool) -> bool {
-        let is_empty = self.places.is_empty() && self.session().is_none();
-        self.last_round
-            || self.is_telling
-            || is_empty
-            || self.bytes >= self.least()
-            || (reads_near && self.tells_high_watermark())
-    }
-
-    /// Returns whether a follower would learn of records that consumers may read from it now. Without readers near followers
-    /// that is not worth an answer of its own (as in Kafka).
-    fn tells_high_watermark(&self) -> bool {
-        self.sender.follower().is_some()
-            && self.places.iter().any(|place| {
-                let readable = place.response.high_watermark.min(place.wanted.fetch_offset);
-                readable > place.wanted.high_watermark
-            })
-    }
-
-    /// Returns how many bytes end the wait: never more than the answer may carry.
-    fn least(&self) -> usize {
-        let least = self.sender.least_bytes.min(self.sender.most_bytes);
-        if self.places.is_empty() {
-            return least;
-        }
-        let partitions = self
-            .places
-            .iter()
-            .map(|place| usize::try_from(place.wanted.partition_max_bytes).unwrap_or(0));
-        least.min(partitions.fold(0, usize::saturating_add))
-    }
-
-    /// Returns whether a Fetch that waits would be answered now that one partition has more.
-    pub(super) fn would_be_enough(&mut self, services: &mut Services<'_>, slot: SlotId) -> bool {
-        // What a session finds due only now is read in a new round.
-        let Some(at) = self.places.iter().position(|place| place.slot == Ok(slot)) else {
-            return true;
-        };
-        let planted = services.planted;
-        let (partitions, mut context) = services.partitions();
-        let Some(partition) = partitions.get(slot) else {
-            return true;
-        };
-        let claim = self.places[at].claim(self.sender.reader);
-        let Ok(FetchGrant::Read { limit }) = partition.check_fetch(&claim, planted) else {
-            return true;
-        };
-        let limit = self.places[at].isolate(partition, limit);
-        self.places[at].set_positions(partition);
-        if self.least() <= 1 && claim.fetch_offset < limit {
-            // Any record will do: the next round reads it.
-            return true;
-        }
-        let request = ReadRequest {
-            limit,
-            settled: partition.high_watermark(),
-            ..self.read_request(at, ReadId(0))
-        };
-        let log = partition.log();
-        if log.needs_disk(&request) || log.is_in_earlier_segment(claim.fetch_offset, limit) {
-            return true;
-        }
-        let ahead = match partitions.read(&mut context, slot, request) {
-            Some(ReadOutcome::Ready(slice)) => slice.size,
-            // Whatever else it is, the whole Fetch has to look at it.
-            Some(ReadOutcome::Pending | ReadOutcome::Failed(_)) | None => return true,
-        };
-        self.bytes = self.bytes - self.places[at].bytes + ahead;
-        self.places[at].bytes = ahead;
-        self.is_enough(services.reads_near)
     }
 }
