@@ -132,8 +132,9 @@ impl Connection {
         self.in_flight.len() + self.backlog.len()
     }
 
-    fn over(&self, budget: &Budget) -> bool {
-        self.bytes > budget.connection_bytes || self.frames() > budget.connection_frames
+    fn over(&self, budget: &Budget, produce_allowance: usize) -> bool {
+        self.bytes - self.counted_bytes.min(produce_allowance) > budget.connection_bytes
+            || self.frames() > budget.connection_frames
     }
 }
 
@@ -154,6 +155,8 @@ pub struct Connections {
     /// Those with a large answer that has not reached the socket.
     clogged: BTreeSet<ConnectionId>,
     budget: Budget,
+    /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
+    produce_allowance: usize,
     /// Of Produce requests, over all connections.
     total_bytes: usize,
     memory: PinnedMemory,
@@ -170,6 +173,7 @@ impl Connections {
             muted: BTreeSet::new(),
             clogged: BTreeSet::new(),
             budget,
+            produce_allowance: 0,
             total_bytes: 0,
             memory: PinnedMemory::new(MemoryBudget::DEFAULT.responses()),
         }
@@ -183,6 +187,7 @@ impl Connections {
         };
         Self {
             memory: PinnedMemory::new(memory.responses()),
+            produce_allowance: budget.total_bytes / 4,
             ..Self::new(budget)
         }
     }
@@ -279,7 +284,9 @@ impl Connections {
         state.backlog.push_back(frame);
         state.account(connection, &mut self.memory, &mut self.total_bytes);
         let is_too_much = is_produce && self.total_bytes > self.budget.total_bytes;
-        let over = state.over(&self.budget) || is_too_much || state.muted_until.is_some();
+        let over = state.over(&self.budget, self.produce_allowance)
+            || is_too_much
+            || state.muted_until.is_some();
         if over && !state.paused {
             state.paused = true;
             self.paused.insert(connection);
@@ -452,7 +459,7 @@ impl Connections {
             let Some(state) = self.connections.get_mut(connection) else {
                 return false;
             };
-            if state.over(&half) || state.muted_until.is_some() {
+            if state.over(&half, self.produce_allowance / 2) || state.muted_until.is_some() {
                 return true;
             }
             state.paused = false;

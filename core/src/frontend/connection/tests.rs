@@ -179,3 +179,17 @@ fn produces_behind_a_waiting_request_pause_no_other_producer() {
     connections.on_closed(A, &mut outputs);
     assert_eq!(connections.produce_bytes(), PRODUCE.len());
 }
+
+#[test]
+fn a_producer_may_have_more_pending_than_other_clients() {
+    for (key, mebibytes) in [(0, 20), (1, 4)] {
+        let mut connections = Connections::within(MemoryBudget::DEFAULT);
+        connections.on_connected(A, 0, HOST);
+        let (mut outputs, frame) = (VecDeque::new(), Bytes::from(vec![key; 1 << 20]));
+        for _ in 0..=mebibytes {
+            assert!(outputs.is_empty());
+            connections.on_frame(A, frame.clone(), &mut outputs);
+        }
+        assert!(matches!(outputs[0], Output::PauseReading { .. }));
+    }
+}
