@@ -327,6 +327,8 @@ mod replica_tests;
 #[cfg(test)]
 mod sasl_tests;
 #[cfg(test)]
+mod scale_tests;
+#[cfg(test)]
 mod session_tests;
 #[cfg(test)]
 mod tests;

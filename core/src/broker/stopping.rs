@@ -12,7 +12,9 @@ const HANDING_MS_MAX: u64 = 15_000;
 const LEADERLESS_MS_MAX: u64 = 5_000;
 /// How long requests that wait for storage may hold up a stop.
 const ANSWERS_MS_MAX: u64 = 5_000;
-/// How long logs may take to close: a disk that is full or failing must not hold up a stop for ever.
+/// How many logs start to close in one turn.
+const CLOSING_BATCH: usize = 512;
+/// How long a batch of logs may take to close: a disk that is full or failing must not hold up a stop for ever.
 const CLOSING_MS_MAX: u64 = 10_000;
 
 /// How far the stop is.
@@ -32,7 +34,9 @@ pub(super) enum Stopping {
     },
     /// Logs write their indexes and flush.
     Closing {
-        /// Logs not closed yet.
+        /// Logs that have not started to close.
+        waiting: BTreeSet<SlotId>,
+        /// Logs that are closing.
         open: BTreeSet<SlotId>,
         /// Whether the metadata log is not closed yet.
         metadata: bool,
@@ -99,6 +103,7 @@ impl Broker {
 
     /// Takes the next step of the stop if the present one is done.
     pub(super) fn step_stopping(&mut self) {
+        while self.close_batch() {}
         let now = self.now.instant;
         let Stage::Stopping(stopping) = &self.stage else {
             return;
@@ -127,13 +132,15 @@ impl Broker {
                 }
             }
             Stopping::Closing {
+                waiting,
                 open,
                 metadata,
                 until,
             } => {
                 // A log that went offline meanwhile never closes.
                 let is_open = |slot: &SlotId| self.replicas.must_close(*slot);
-                let closed = !open.iter().any(is_open)
+                let closed = waiting.is_empty()
+                    && !open.iter().any(is_open)
                     && !metadata
                     && self.replicas.partitions().is_flushed();
                 if closed || until.is_none_or(|until| until <= now) {
@@ -150,14 +157,15 @@ impl Broker {
     }
 
     fn close_logs(&mut self) {
+        self.replicas.cancel_queued_opens();
         let slots = self.replicas.partitions().iter().map(|(slot, _)| slot);
-        let slots: Vec<SlotId> = slots
+        let waiting = slots
             .filter(|slot| self.replicas.must_close(*slot))
             .collect();
-        let open = slots.iter().copied().collect();
         let until = self.now.instant.plus_millis(CLOSING_MS_MAX);
         self.stage = Stage::Stopping(Stopping::Closing {
-            open,
+            waiting,
+            open: BTreeSet::new(),
             metadata: true,
             until: Some(until),
         });
@@ -166,21 +174,53 @@ impl Broker {
         if let Some(cluster) = &mut self.cluster {
             cluster.close(self.now, &mut self.storage);
         }
-        for slot in slots {
-            let (replicas, mut env) = self.replicas();
-            replicas.close_log(&mut env, slot);
-        }
-        self.settle_partitions();
+        while self.close_batch() {}
         self.settle_cluster();
         let (replicas, mut env) = self.replicas();
         replicas.flush(&mut env);
     }
 
+    /// Starts to close more logs, unless a whole batch is still closing. Returns whether it did.
+    fn close_batch(&mut self) -> bool {
+        let Stage::Stopping(Stopping::Closing {
+            waiting,
+            open,
+            until: Some(until),
+            ..
+        }) = &mut self.stage
+        else {
+            return false;
+        };
+        if waiting.is_empty() || open.len() >= CLOSING_BATCH {
+            return false;
+        }
+        let batch: Vec<SlotId> = std::iter::from_fn(|| waiting.pop_first())
+            .filter(|slot| self.replicas.must_close(*slot))
+            .take(CLOSING_BATCH)
+            .collect();
+        open.extend(&batch);
+        *until = self.now.instant.plus_millis(CLOSING_MS_MAX);
+        for slot in batch {
+            let (replicas, mut env) = self.replicas();
+            replicas.close_log(&mut env, slot);
+        }
+        self.settle_partitions();
+        let (replicas, mut env) = self.replicas();
+        replicas.flush(&mut env);
+        true
+    }
+
     /// Closes a log that was still opening when the stop began: only a log that was closed can be vouched for.
     pub(super) fn on_opened_late(&mut self, slot: SlotId) {
-        let Stage::Stopping(Stopping::Closing { .. }) = &self.stage else {
+        let Stage::Stopping(Stopping::Closing { waiting, open, .. }) = &mut self.stage else {
             return;
         };
+        waiting.remove(&slot);
+        if !self.replicas.must_close(slot) {
+            open.remove(&slot);
+            return;
+        }
+        open.insert(slot);
         let (replicas, mut env) = self.replicas();
         replicas.close_log(&mut env, slot);
     }

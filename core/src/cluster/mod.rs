@@ -290,6 +290,8 @@ impl Cluster {
             if let Some(event) = self.events.pop_front() {
                 return Some(event);
             }
+            // A replay queues an event per partition.
+            self.events.shrink_to(64);
             if let Some(event) = self.raft.poll_event() {
                 if let Err(message) = self.on_raft_event(now, storage, event) {
                     return Some(ClusterEvent::Fatal(message));

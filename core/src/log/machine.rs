@@ -107,6 +107,8 @@ pub struct Log {
     pub(super) end: Offset,
     pub(super) written_end: Offset,
     pub(super) flushed_end: Offset,
+    /// The log end at the last idleness check.
+    pub(super) idle_end: Offset,
     pub(super) segments: Vec<Segment>,
     pub(super) in_flight: VecDeque<InFlight>,
     pub(super) tail: Tail,
@@ -157,8 +159,10 @@ impl Log {
             end: hint.log_start,
             written_end: hint.log_start,
             flushed_end: hint.log_start,
-            segments: Vec::new(),
-            in_flight: VecDeque::new(),
+            idle_end: hint.log_start,
+            // The first push would reserve four, which adds up over thousands of small logs.
+            segments: Vec::with_capacity(1),
+            in_flight: VecDeque::with_capacity(1),
             tail: Tail::default(),
             kept: Kept::default(),
             known: Vec::new(),
@@ -226,6 +230,7 @@ impl Log {
             Pending::Deletion(id) => self.on_deletion_step(cx, id, result),
             Pending::Ignored => {}
         }
+        self.free_empty_maps();
     }
 
     /// Returns when [`Log::on_timeout`] is next due.

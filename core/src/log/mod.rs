@@ -30,6 +30,7 @@ mod epoch_cache;
 mod epoch_file;
 mod event;
 mod flush;
+mod idle;
 mod in_hand;
 mod index_files;
 mod index_progress;

@@ -14,11 +14,16 @@ use crate::{
 /// (catalogue B43).
 const IN_FLIGHT_MAX: usize = 2;
 
+/// Logs per sync. Submitting and completing a sync each take one turn of the event loop.
+const LOGS_MAX: usize = 1024;
+
 /// Gathers dirty logs and submits syncs; `K` names a log, `M` is what the log wants back when its sync is done.
 #[derive(Debug)]
 pub struct Flusher<K, M> {
     owner: Owner,
     dirty: BTreeSet<K>,
+    /// The dirty logs that are not busy, oldest first.
+    ready: VecDeque<K>,
     /// Logs that a sync under way covers.
     busy: BTreeSet<K>,
     in_flight: VecDeque<(OpId, Vec<(K, M)>)>,
@@ -31,6 +36,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         Self {
             owner,
             dirty: BTreeSet::new(),
+            ready: VecDeque::new(),
             busy: BTreeSet::new(),
             in_flight: VecDeque::new(),
         }
@@ -38,10 +44,12 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
 
     /// Notes that a log has written bytes that must become durable.
     pub fn mark_dirty(&mut self, log: K) {
-        self.dirty.insert(log);
+        if self.dirty.insert(log) && !self.busy.contains(&log) {
+            self.ready.push_back(log);
+        }
     }
 
-    /// Submits a sync of everything dirty, if there is anything and no limit stands against it.
+    /// Submits a sync of the dirty logs, as far as the limits allow.
     ///
     /// `collect` adds a log's files and folders to the set and returns the log's mark; `None` when nothing needs a sync.
     pub fn submit(
@@ -49,17 +57,16 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         storage: &mut StorageQueue,
         mut collect: impl FnMut(K, &mut FlushSet) -> Option<M>,
     ) {
-        if self.dirty.is_empty() || self.in_flight.len() >= IN_FLIGHT_MAX {
+        if self.ready.is_empty() || self.in_flight.len() >= IN_FLIGHT_MAX {
             return;
         }
         let mut set = FlushSet::default();
         let mut marks = Vec::new();
-        for log in std::mem::take(&mut self.dirty) {
-            if self.busy.contains(&log) {
-                self.dirty.insert(log);
-            } else if let Some(mark) = collect(log, &mut set) {
-                marks.push((log, mark));
-            }
+        while marks.len() < LOGS_MAX
+            && let Some(log) = self.ready.pop_front()
+        {
+            self.dirty.remove(&log);
+            marks.extend(collect(log, &mut set).map(|mark| (log, mark)));
         }
         if marks.is_empty() {
             return;
@@ -77,6 +84,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         let (_, marks) = self.in_flight.remove(at)?;
         for (log, _) in &marks {
             self.busy.remove(log);
+            self.ready.extend(self.dirty.get(log));
         }
         Some(marks)
     }
@@ -129,6 +137,19 @@ mod tests {
         flusher.on_completion(first.id);
         flusher.submit(&mut storage, |_, _| Some(()));
         assert!(storage.pop().is_some());
+    }
+
+    #[test]
+    fn logs_beyond_the_limit_go_before_those_that_get_dirty_again() {
+        let mut storage = StorageQueue::default();
+        let mut flusher = Flusher::new(Owner(4));
+        let mut round = || {
+            (0..=LOGS_MAX).for_each(|log| flusher.mark_dirty(log));
+            flusher.submit(&mut storage, |_, _| Some(()));
+            flusher.on_completion(storage.pop().unwrap().id).unwrap()
+        };
+        assert_eq!(round().len(), LOGS_MAX);
+        assert_eq!(round()[0], (LOGS_MAX, ()));
     }
 
     #[test]

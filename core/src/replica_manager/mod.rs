@@ -281,6 +281,10 @@ impl ReplicaManager {
         self.partitions.flush(env.io.storage);
     }
 
+    pub(crate) fn cancel_queued_opens(&mut self) {
+        self.partitions.cancel_queued_opens();
+    }
+
     /// Returns whether a log is open or opening, so that a clean shutdown must close it.
     pub(crate) fn must_close(&self, slot: SlotId) -> bool {
         self.partitions.get(slot).is_some_and(|partition| {

@@ -1,4 +1,4 @@
-//! Validates and appends the batches of one Produce request, in as many turns as its codec work needs.
+//! Validates and appends the batches of one Produce request, in as many turns as that takes.
 
 use std::task::{Poll, ready};
 
@@ -15,7 +15,7 @@ use crate::{
     log::{SequenceError, Sequenced},
     planted::Planted,
     protocol::{
-        ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest,
+        ErrorCode, Few, ProducePartition, ProducePartitionResponse, ProduceRequest, ProduceTopic,
         ProduceTopicResponse,
     },
     replication::{AckToken, Acks},
@@ -27,6 +27,9 @@ const ZSTD_SINCE: i16 = 7;
 
 /// Batches per request. Each costs a few microseconds that do not count as codec work.
 const BATCHES_MAX: usize = 50_000;
+
+/// Appends per turn; the first to a partition also submits the creation of its files.
+const APPENDS_PER_TURN: usize = 2048;
 
 /// A request whose batches are being appended. Its response so far records the position.
 #[derive(Debug)]
@@ -70,17 +73,11 @@ impl Appending {
         answer: &mut Answer,
     ) -> bool {
         let (now, by_id) = (services.now.instant, self.call.version >= TOPIC_ID_SINCE);
+        let mut appends = 0;
         let topics = self.request.topics.iter().enumerate();
         for (topic_at, topic) in topics.skip(answer.topics.len().saturating_sub(1)) {
             if topic_at == answer.topics.len() {
-                answer.topics.push(ProduceTopicResponse {
-                    name: topic.name.clone(),
-                    topic_id: topic.topic_id,
-                    partitions: Few::default(),
-                });
-                answer
-                    .places
-                    .push(Vec::with_capacity(topic.partitions.len()));
+                answer.add_topic(topic);
             }
             let places = &mut answer.places[topic_at];
             for partition in topic.partitions.iter().skip(places.len()) {
@@ -92,6 +89,10 @@ impl Appending {
                     batch,
                     verified: self.verified.as_ref(),
                 };
+                if appends == APPENDS_PER_TURN {
+                    produces.budget.spend_all(now);
+                    return false;
+                }
                 if produces.budget.is_spent() && target.needs_codec(services) {
                     return false;
                 }
@@ -111,6 +112,7 @@ impl Appending {
                     return false;
                 };
                 self.batches += 1;
+                appends += usize::from(appended.is_ok());
                 self.validation.large = None;
                 let waits = matches!(appended, Ok(true));
                 let mut response = ProducePartitionResponse {
@@ -137,6 +139,17 @@ impl Appending {
             }
         }
         true
+    }
+}
+
+impl Answer {
+    fn add_topic(&mut self, topic: &ProduceTopic) {
+        self.topics.push(ProduceTopicResponse {
+            name: topic.name.clone(),
+            topic_id: topic.topic_id,
+            partitions: Few::default(),
+        });
+        self.places.push(Vec::with_capacity(topic.partitions.len()));
     }
 }
 

@@ -128,6 +128,10 @@ impl Producers {
             if let Some(aborted) = self.table.apply(header, marker, io.now_ms) {
                 self.aborted.push(segment_of(io.segments, offset), aborted);
             }
+            if self.rollbacks.is_empty() {
+                // A push would reserve four.
+                self.rollbacks.reserve_exact(1);
+            }
             self.rollbacks.push_back(Rollback {
                 offset,
                 producer_id: header.producer_id(),
@@ -198,6 +202,10 @@ impl Producers {
         if self.is_used() && self.store.latest().max(self.store.pending()) < first {
             self.queue_snapshot(end);
         }
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.rollbacks.shrink_to_fit();
     }
 
     pub(super) fn expire(&mut self, cutoff_ms: i64) {

@@ -115,7 +115,8 @@ pub(crate) enum SequenceError {
 /// Producers by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
-    entries: BTreeMap<i64, ProducerEntry>,
+    /// Boxed, because most partitions have few producers and a node has room for eleven.
+    entries: BTreeMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
 }
 
@@ -131,7 +132,7 @@ impl ProducerTable {
             return Ok(Sequenced::Next);
         }
         let (epoch, sequence) = (header.producer_epoch(), header.base_sequence());
-        let entry = self.entries.get(&header.producer_id());
+        let entry = self.get(header.producer_id());
         let current = entry.map_or(NO_PRODUCER_EPOCH, |entry| entry.epoch);
         if epoch < current {
             return Err(SequenceError::StaleEpoch { epoch, current });
@@ -165,11 +166,11 @@ impl ProducerTable {
 
     /// Iterates over the producers in the order of their ids.
     pub(crate) fn iter(&self) -> impl ExactSizeIterator<Item = (i64, &ProducerEntry)> {
-        self.entries.iter().map(|(id, entry)| (*id, entry))
+        self.entries.iter().map(|(id, entry)| (*id, &**entry))
     }
 
     pub(crate) fn get(&self, id: i64) -> Option<&ProducerEntry> {
-        self.entries.get(&id)
+        self.entries.get(&id).map(Box::as_ref)
     }
 
     /// Checks the producer epoch and the coordinator epoch of a marker.
@@ -254,14 +255,16 @@ impl ProducerTable {
     /// Returns a producer's entry, moved to `epoch`.
     pub(super) fn touch(&mut self, id: i64, epoch: i16, appended_ms: i64) -> &mut ProducerEntry {
         let batches = [CachedBatch::none(-1); WINDOW];
-        let entry = self.entries.entry(id).or_insert(ProducerEntry {
-            epoch,
-            appended_ms,
-            coordinator_epoch: -1,
-            transaction_start: None,
-            marker_offset: -1,
-            len: 0,
-            batches,
+        let entry = self.entries.entry(id).or_insert_with(|| {
+            Box::new(ProducerEntry {
+                epoch,
+                appended_ms,
+                coordinator_epoch: -1,
+                transaction_start: None,
+                marker_offset: -1,
+                len: 0,
+                batches,
+            })
         });
         if entry.epoch != epoch {
             (entry.epoch, entry.len, entry.batches) = (epoch, 0, batches);
@@ -279,7 +282,7 @@ impl ProducerTable {
 
     pub(super) fn restore(&mut self, id: i64, previous: Option<ProducerEntry>) {
         let undone = match previous {
-            Some(entry) => self.entries.insert(id, entry),
+            Some(entry) => self.entries.insert(id, Box::new(entry)),
             None => self.entries.remove(&id),
         };
         if let Some(start) = undone.and_then(|entry| entry.transaction_start) {
@@ -310,7 +313,7 @@ impl ProducerTable {
                 .entries
                 .values()
                 .filter(|entry| entry.transaction_start.is_none());
-            let mut offsets: Vec<Offset> = idle.map(ProducerEntry::last_offset).collect();
+            let mut offsets: Vec<Offset> = idle.map(|entry| entry.last_offset()).collect();
             let (_, newest_evicted, _) = offsets.select_nth_unstable(PRODUCERS_MAX / 10 - 1);
             self.retain(|entry| entry.last_offset() > *newest_evicted);
         }

@@ -266,7 +266,7 @@ impl Log {
         }
     }
 
-    /// Writes what is kept past the recovery point again, the same bytes at the same place. A sync that failed before the process
+    /// Writes what is kept past the synced mark again, the same bytes at the same place. A sync that failed before the process
     /// ended left pages that the cache shows and takes for clean: a sync alone would never bring them to the disk (catalogue
     /// B43).
     fn write_again(
@@ -276,7 +276,7 @@ impl Log {
         from: u32,
         chunk: &Bytes,
     ) {
-        let is_past = recovery.stop_at.is_none() && recovery.end > recovery.recovery_point;
+        let is_past = recovery.stop_at.is_none() && recovery.end > recovery.synced;
         let good = recovery.position.saturating_sub(from);
         let (Some(file), Ok(good)) = (self.segments[recovery.at].log.id, usize::try_from(good))
         else {

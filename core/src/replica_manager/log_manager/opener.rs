@@ -7,8 +7,8 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::replication::SlotId;
 
-/// How many logs open at once.
-const CONCURRENT_MAX: usize = 8;
+/// Half of the limit on all recoveries, so that a log that a request needs does not queue behind these.
+const CONCURRENT_MAX: usize = 64;
 
 /// Logs that wait to be opened.
 #[derive(Debug, Default)]

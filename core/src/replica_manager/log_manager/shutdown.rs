@@ -58,31 +58,24 @@ impl LogManager {
         partitions: &Partitions,
         all_closed: bool,
     ) -> bool {
-        let files = [
-            (
-                CheckpointKind::RecoveryPoint,
-                Self::recovery_point_checkpoint(env, partitions),
-            ),
-            (
-                CheckpointKind::LogStart,
-                self.log_start_checkpoint(partitions),
-            ),
-            (
-                CheckpointKind::HighWatermark,
-                Self::high_watermark_checkpoint(partitions),
-            ),
+        let kinds = [
+            CheckpointKind::RecoveryPoint,
+            CheckpointKind::LogStart,
+            CheckpointKind::HighWatermark,
         ];
-        if files
-            .iter()
-            .any(|(kind, _)| self.checkpoints.is_writing(*kind))
-        {
+        if kinds.iter().any(|kind| self.checkpoints.is_writing(*kind)) {
             return false;
         }
+        let contents = [
+            Self::recovery_point_checkpoint(env, partitions),
+            self.log_start_checkpoint(partitions),
+            Self::high_watermark_checkpoint(partitions),
+        ];
         self.phase = Phase::Checkpointing {
-            left: files.iter().map(|(kind, _)| *kind).collect(),
+            left: kinds.to_vec(),
             is_clean: all_closed,
         };
-        for (kind, content) in files {
+        for (kind, content) in kinds.into_iter().zip(contents) {
             self.checkpoints.write(env.io.storage, kind, content);
         }
         true

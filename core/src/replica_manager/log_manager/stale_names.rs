@@ -5,7 +5,7 @@
 //! call records committed that are not. So a new partition waits until nothing on disk speaks of the old one: three checkpoints
 //! rewritten, the old folder durably renamed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     ids::{TopicPartition, Uuid},
@@ -38,6 +38,9 @@ struct Stale {
 #[derive(Debug, Default)]
 pub(super) struct StaleNames {
     names: BTreeMap<TopicPartition, Stale>,
+    /// The checkpoints that some name is still in. This and `free` are read after every input, so they are not computed.
+    wanted: Vec<CheckpointKind>,
+    free: BTreeSet<TopicPartition>,
     retry_at: Option<Instant>,
 }
 
@@ -52,6 +55,12 @@ impl StaleNames {
             folder: there,
             successor,
         };
+        self.wanted = vec![
+            CheckpointKind::RecoveryPoint,
+            CheckpointKind::LogStart,
+            CheckpointKind::HighWatermark,
+        ];
+        self.free.remove(&name);
         self.names.insert(name, stale);
     }
 
@@ -72,12 +81,12 @@ impl StaleNames {
 
     /// Returns whether a checkpoint should be rewritten for the sake of a name.
     pub(super) fn wants(&self, kind: CheckpointKind) -> bool {
-        let mut names = self.names.values();
-        self.retry_at.is_none() && names.any(|stale| stale.trace(kind) == Some(Trace::There))
+        self.retry_at.is_none() && self.wanted.contains(&kind)
     }
 
     /// Notes that a checkpoint is being rewritten from the partitions of this moment.
     pub(super) fn writing(&mut self, kind: CheckpointKind) {
+        self.wanted.retain(|wanted| *wanted != kind);
         for stale in self.names.values_mut() {
             stale.advance(kind, Trace::There, Trace::Leaving);
         }
@@ -85,8 +94,9 @@ impl StaleNames {
 
     /// Notes that the rewritten checkpoint is durable.
     pub(super) fn written(&mut self, kind: CheckpointKind) {
-        for stale in self.names.values_mut() {
+        for (name, stale) in &mut self.names {
             stale.advance(kind, Trace::Leaving, Trace::Gone);
+            self.free.extend(stale.is_free().then(|| name.clone()));
         }
     }
 
@@ -94,6 +104,9 @@ impl StaleNames {
     pub(super) fn failed(&mut self, kind: CheckpointKind, now: Instant) {
         for stale in self.names.values_mut() {
             stale.advance(kind, Trace::Leaving, Trace::There);
+            if stale.trace(kind) == Some(Trace::There) && !self.wanted.contains(&kind) {
+                self.wanted.push(kind);
+            }
         }
         if !self.names.is_empty() {
             self.retry_at = Some(now.plus_millis(FULL_DISK_PAUSE_MS));
@@ -114,18 +127,14 @@ impl StaleNames {
     pub(super) fn unlinked(&mut self, name: &TopicPartition) {
         if let Some(stale) = self.names.get_mut(name) {
             stale.folder = Trace::Gone;
+            self.free.extend(stale.is_free().then(|| name.clone()));
         }
     }
 
     /// Takes a new partition whose name is free now; forgets names that are free.
     pub(super) fn pop_free(&mut self) -> Option<(Uuid, i32)> {
         loop {
-            let name = self
-                .names
-                .iter()
-                .find(|(_, stale)| stale.is_free())?
-                .0
-                .clone();
+            let name = self.free.pop_first()?;
             if let Some(successor) = self.names.remove(&name)?.successor {
                 return Some(successor);
             }

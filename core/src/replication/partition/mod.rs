@@ -6,6 +6,7 @@ mod duty;
 mod flush_interval;
 mod following;
 mod leading;
+mod opening;
 mod removal;
 pub(super) mod tail_caches;
 mod view;
@@ -28,7 +29,6 @@ use crate::{
         FlushMark, FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId,
         ReadOutcome, ReadRequest,
     },
-    planted::Planted,
     storage::Completion,
     time::{Instant, Timestamp},
 };
@@ -98,7 +98,7 @@ pub struct Partition {
     synced: Offset,
     /// Which rule asked for the next move of the log start; nothing where a client did.
     start_reason: Option<StartReason>,
-    /// Set only by [`Planted::B104`].
+    /// Set only by the planted bug B104.
     skips_fsync: bool,
 }
 
@@ -136,15 +136,6 @@ impl Partition {
             synced: 0,
             start_reason: None,
             skips_fsync: false,
-        }
-    }
-
-    /// Starts to open the log, if nobody did.
-    pub fn open(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        if self.state == PartitionState::Closed {
-            self.state = PartitionState::Opening;
-            self.log.open(log);
-            self.settle(log, effects);
         }
     }
 
@@ -346,6 +337,7 @@ impl Partition {
     pub fn write_indexes(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state == PartitionState::Open {
             self.log.write_indexes(log);
+            self.log.shrink_if_idle();
             effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
             self.settle(log, effects);
         }
@@ -457,25 +449,6 @@ impl Partition {
     /// Returns whether records that were assigned offsets are still on their way to the file.
     fn is_writing(&self) -> bool {
         self.log.written_end() < self.log.end()
-    }
-
-    fn on_opened(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        if self.state != PartitionState::Opening {
-            return;
-        }
-        self.state = PartitionState::Open;
-        effects.opened = true;
-        self.skips_fsync = log.planted.has(Planted::B104)
-            && self.log.end() == 0
-            && self.assignment.partition_epoch > 0;
-        // What the checkpoint says was committed still is, as far as the log has it.
-        self.high_watermark = self
-            .checkpointed
-            .min(self.log.written_end())
-            .max(self.log.start());
-        self.log.settle_below(self.high_watermark);
-        self.lower_watermark(effects);
-        self.take_role(log, effects);
     }
 
     fn fail_all(&mut self, failure: AppendFailure, effects: &mut Effects) {

@@ -1,5 +1,7 @@
 //! All partitions of this broker: found by name, driven by completions, flushed together.
 
+mod opening;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -7,7 +9,7 @@ use std::{
 
 use super::{
     AckToken, Acks, AppendRefusal, Effects, FetchRefusal, FollowerFetch, KnownBroker, KnownBrokers,
-    NewPartition, Outcome, Partition, PartitionDuty, PartitionState, ReplicationConfig, SlotId,
+    NewPartition, Outcome, Partition, PartitionDuty, ReplicationConfig, SlotId,
     partition::tail_caches::TailCaches,
 };
 use crate::{
@@ -48,6 +50,7 @@ pub struct Partitions {
     topics: BTreeMap<TopicName, TopicEntry>,
     names: BTreeMap<Uuid, TopicName>,
     flusher: Flusher<SlotId, FlushMark>,
+    opening: opening::OpenQueue,
     timers: BTreeSet<(Instant, SlotId)>,
     armed: BTreeMap<SlotId, Instant>,
     outcomes: VecDeque<Outcome>,
@@ -67,6 +70,7 @@ impl Partitions {
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
             flusher: Flusher::new(flush_owner),
+            opening: opening::OpenQueue::default(),
             timers: BTreeSet::new(),
             armed: BTreeMap::new(),
             outcomes: VecDeque::new(),
@@ -153,18 +157,6 @@ impl Partitions {
             partition.remove(log, to, effects)
         });
         Some(name)
-    }
-
-    /// Starts to open a partition's log; returns whether a request must wait for it.
-    pub fn open(&mut self, context: &mut Context<'_>, slot: SlotId) -> bool {
-        self.with(context, slot, |partition, log, effects| {
-            partition.open(log, effects);
-            matches!(
-                partition.state(),
-                PartitionState::Closed | PartitionState::Opening
-            )
-        })
-        .unwrap_or(false)
     }
 
     /// Appends a checked batch to a partition.
@@ -290,7 +282,11 @@ impl Partitions {
         if effects.gone {
             self.slots[index] = None;
         }
+        let has_opened = effects.opened;
         self.absorb(slot, effects, deadline);
+        if has_opened {
+            self.on_recovery_ended(context, slot);
+        }
         Some(result)
     }
 

@@ -1,0 +1,88 @@
+//! Work on more logs or batches than one turn may handle.
+
+use super::{
+    Input,
+    tests::{CLIENT, Disk, Host, produce_request},
+};
+use crate::{
+    event::Event,
+    log::LogState,
+    protocol::{encode_request, messages::ProduceRequestData},
+};
+
+const LOGS: usize = 1100;
+
+fn produce_to_all() -> ProduceRequestData {
+    let mut request = produce_request("0", -1, &["value"]);
+    let others =
+        (1..LOGS).flat_map(|topic| produce_request(&topic.to_string(), -1, &["value"]).topic_data);
+    request.topic_data.extend(others);
+    request
+}
+
+/// A broker after a clean restart, with a request that waits for all its logs.
+fn opening_all() -> Host {
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    (0..LOGS).for_each(|topic| host.create(&topic.to_string()));
+    host.ask(9, &produce_to_all());
+
+    let mut host = Host::start(host.stop(), 2, &[]);
+    host.hold_reads();
+    let bytes = encode_request(9, 7, "test", &produce_to_all())
+        .unwrap()
+        .slice(4..);
+    host.handle(Input::Frame {
+        connection: CLIENT,
+        bytes,
+    });
+    let partitions = host.broker.replicas.partitions().iter();
+    let opening =
+        partitions.filter(|(_, partition)| partition.log().probe().state == LogState::Opening);
+    assert_eq!(opening.count(), 128);
+    host
+}
+
+fn opened_without_recovery(host: &Host) -> usize {
+    let is_clean = |event: &&Event| {
+        matches!(
+            event,
+            Event::LogOpened {
+                end: 1,
+                recovered: false,
+                ..
+            }
+        )
+    };
+    host.events.iter().filter(is_clean).count()
+}
+
+#[test]
+fn logs_open_and_close_in_batches_and_none_is_left_out() {
+    let mut host = opening_all();
+    host.release_reads();
+    assert_eq!(host.sent.len(), 1);
+    assert_eq!(opened_without_recovery(&host), LOGS);
+}
+
+#[test]
+fn a_shutdown_leaves_queued_logs_closed() {
+    let mut host = opening_all();
+    host.handle(Input::Stop);
+    host.wait(5_000);
+    host.release_reads();
+    assert_eq!(opened_without_recovery(&host), 128);
+    assert!(host.events.contains(&Event::CleanShutdown { found: false }));
+}
+
+#[test]
+fn a_produce_with_thousands_of_batches_takes_several_turns() {
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    host.create("t");
+    let mut request = produce_request("t", -1, &["value"]);
+    let partitions = &mut request.topic_data[0].partition_data;
+    *partitions = vec![partitions[0].clone(); 5000];
+    assert!(host.ask_on(CLIENT, 9, &request).is_none());
+    host.wait(0);
+    assert!(host.sent.pop_front().is_some());
+    assert_eq!(host.end_offset("t"), 5000);
+}

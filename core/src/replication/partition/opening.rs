@@ -1,0 +1,62 @@
+//! A partition's way from closed to open.
+
+use super::{Partition, PartitionState};
+use crate::{log::LogContext, planted::Planted, replication::Effects};
+
+impl Partition {
+    /// Starts to open the log, if nobody did.
+    pub fn open(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        if self.request_open() {
+            self.start_recovery(log, effects);
+        }
+    }
+
+    /// Marks a closed partition as opening. If it returns true, [`Self::start_recovery`] must follow.
+    pub(in crate::replication) fn request_open(&mut self) -> bool {
+        let is_closed = self.state == PartitionState::Closed;
+        if is_closed {
+            self.state = PartitionState::Opening;
+        }
+        is_closed
+    }
+
+    /// Undoes [`Self::request_open`] before the recovery has started.
+    pub(in crate::replication) fn cancel_open(&mut self) {
+        if self.state == PartitionState::Opening {
+            self.state = PartitionState::Closed;
+        }
+    }
+
+    /// Returns false if the partition was deleted or went offline since the request.
+    pub(in crate::replication) fn start_recovery(
+        &mut self,
+        log: &mut LogContext<'_>,
+        effects: &mut Effects,
+    ) -> bool {
+        let is_opening = self.state == PartitionState::Opening;
+        if is_opening {
+            self.log.open(log);
+            self.settle(log, effects);
+        }
+        is_opening
+    }
+
+    pub(super) fn on_opened(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        if self.state != PartitionState::Opening {
+            return;
+        }
+        self.state = PartitionState::Open;
+        effects.opened = true;
+        self.skips_fsync = log.planted.has(Planted::B104)
+            && self.log.end() == 0
+            && self.assignment.partition_epoch > 0;
+        // What the checkpoint says was committed still is, as far as the log has it.
+        self.high_watermark = self
+            .checkpointed
+            .min(self.log.written_end())
+            .max(self.log.start());
+        self.log.settle_below(self.high_watermark);
+        self.lower_watermark(effects);
+        self.take_role(log, effects);
+    }
+}
