@@ -13,6 +13,8 @@ pub(super) struct Inbound {
     buffer: BytesMut,
     /// How many bytes the buffer was taken for; 0 when it is an exact copy of a few bytes, or nothing.
     lent: usize,
+    /// Whether the last frame needed a buffer of its own.
+    was_large: bool,
 }
 
 /// What a connection may send.
@@ -64,6 +66,7 @@ impl Inbound {
         if self.buffer.len() < total {
             return Next::More { total };
         }
+        self.was_large = total > READ_BYTES;
         let frame = self.buffer.split_to(total).freeze();
         Next::Frame(frame.slice(FRAME_PREFIX_BYTES..))
     }
@@ -85,6 +88,10 @@ impl Inbound {
             // What is left of a buffer is as good as a whole one, as long as reads do not become small.
             if room < missing.max(READ_BYTES_MIN) || held == 0 {
                 self.exchange(buffers, READ_BYTES);
+            }
+            // The next frame is probably large too, and what is read with its length has to be copied to its own buffer.
+            if self.was_large && held == 0 {
+                return REST_BYTES_MAX;
             }
             return self.buffer.capacity() - self.buffer.len();
         }
