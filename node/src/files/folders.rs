@@ -22,7 +22,12 @@ impl Files {
             if dir.relative().is_empty() && name == LOCK_FILE {
                 continue;
             }
-            let metadata = match fs::metadata(entry.path()) {
+            // The entry's own call saves the path lookup, but does not follow a link.
+            let metadata = match entry.metadata() {
+                Ok(metadata) if metadata.is_symlink() => fs::metadata(entry.path()),
+                result => result,
+            };
+            let metadata = match metadata {
                 Ok(metadata) => metadata,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => return Err(error),
@@ -40,19 +45,19 @@ impl Files {
 
     pub(super) fn create_dir(&mut self, dir: &FilePath) -> io::Result<()> {
         let place = self.table.locate(dir)?;
-        match fs::create_dir(&place) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && place.is_dir() => Ok(()),
-            Ok(()) => {
-                self.just_created = Some(dir.clone());
-                Ok(())
-            }
-            Err(error) => Err(error),
+        // Even a mkdir that fails waits for the parent's lock, which the creator thread may hold.
+        if !place.is_dir() {
+            fs::create_dir(&place)?;
+            self.just_created = Some(dir.clone());
         }
+        Ok(())
     }
 
     pub(super) fn rename(&mut self, from: &FilePath, to: &FilePath) -> io::Result<()> {
         let (old, new) = (self.table.locate(from)?, self.table.locate(to)?);
         let replaced = self.table.detach(to)?;
+        // Freeing even one block can wait for the device, and a restart replaces a file in every partition.
+        let held = self.table.hold(&new);
         let table = &self.table;
         self.places.rename(
             (from, to),
@@ -62,6 +67,9 @@ impl Files {
         if from != to {
             self.table.removed(&replaced);
             self.table.renamed(from, to);
+        }
+        if let Some(held) = held {
+            self.workers.submit([Job::LetGo(held)]);
         }
         Ok(())
     }

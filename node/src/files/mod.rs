@@ -23,6 +23,7 @@ use seedlog_core::storage::{
 };
 use tokio::sync::mpsc::UnboundedSender;
 
+mod creator;
 mod descriptors;
 mod fault;
 mod folders;
@@ -41,6 +42,7 @@ mod workers;
 
 pub use lock::LogDirError;
 pub(crate) use {
+    creator::Ticket,
     descriptors::{OpenFile, descriptors_share},
     fault::fault,
     range::OpenRange,
@@ -64,6 +66,8 @@ pub struct Files {
     table: Table,
     places: Places,
     workers: Workers,
+    /// `None` if its thread could not start; the event loop then creates files itself.
+    creator: Option<creator::Creator>,
     pending: PendingWrites,
     reserve: Reserve,
     above: FoldersAbove,
@@ -116,12 +120,13 @@ impl Files {
             unsynced: unsynced.into_iter().map(Place::new).collect(),
             syncs: Vec::new(),
         };
-        let workers = Workers::new(done);
+        let workers = Workers::new(dirs.to_vec(), done.clone());
         workers.start_few();
         Ok(Self {
             table: Table::new(dirs.to_vec(), open_max),
             places: Places::default(),
             workers,
+            creator: creator::Creator::start(done).ok(),
             pending: PendingWrites::default(),
             reserve: Reserve::default(),
             above,
@@ -139,6 +144,20 @@ impl Files {
     /// Drops memory that no read has needed for a while.
     pub(crate) fn shrink(&mut self) {
         self.buffers.shrink();
+    }
+
+    /// Closes files that were not used for a minute. To be called every second.
+    pub(crate) fn close_unused(&mut self) {
+        self.table.close_unused();
+    }
+
+    /// Returns whether an id was opened and not closed.
+    pub(crate) fn has_file(&mut self, file: FileId) -> bool {
+        self.table.entry(file).is_some()
+    }
+
+    pub(crate) const fn is_serving(&self) -> bool {
+        self.is_serving
     }
 
     /// Has the next write of records ask how full the disk is. To be called every second or so.

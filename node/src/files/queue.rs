@@ -8,6 +8,7 @@ use super::workers::Job;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Sync,
+    WriteBack,
     Read,
     Removal,
 }
@@ -17,6 +18,10 @@ pub(super) enum Kind {
 pub(super) struct Queue {
     /// Taken first, but for one read and one removal beside them: producers wait for them.
     syncs: VecDeque<Job>,
+    /// How many of the first syncs were queued before the last write-back started.
+    written_back: usize,
+    /// Syncs wait meanwhile: they would write the same pages less efficiently.
+    is_writing_back: bool,
     /// Consumers that are behind and recoveries wait for them.
     reads: VecDeque<Job>,
     /// Nobody waits for them, and they take longest; but only they free space.
@@ -41,6 +46,7 @@ impl Queue {
     pub(super) fn push(&mut self, job: Job) {
         let queue = match job.kind() {
             Kind::Sync => &mut self.syncs,
+            Kind::WriteBack => unreachable!("the queue creates these itself"),
             Kind::Read => &mut self.reads,
             Kind::Removal => &mut self.removals,
         };
@@ -49,15 +55,23 @@ impl Queue {
 
     /// Returns how many jobs wait for a thread of their own.
     pub(super) fn waiting(&self) -> usize {
-        self.syncs.len() + self.reads.len() + usize::from(self.may_remove())
+        let syncs = if self.is_writing_back {
+            0
+        } else {
+            self.syncs.len()
+        };
+        syncs + self.reads.len() + usize::from(self.may_remove())
     }
 
     /// Returns the next job for a thread of the pool, which tells its end by [`ended`](Self::ended).
     pub(super) fn take(&mut self) -> Option<Job> {
-        if !self.is_starved()
-            && let Some(sync) = self.syncs.pop_front()
-        {
-            return Some(sync);
+        if !self.is_starved() && !self.is_writing_back && !self.syncs.is_empty() {
+            if self.written_back > 0 || self.syncs.len() < WRITE_BACK_SYNCS_MIN {
+                return self.take_sync();
+            }
+            self.is_writing_back = true;
+            self.written_back = self.syncs.len();
+            return Some(Job::WriteBack(self.written_back));
         }
         if !self.has_thread_for_others() {
             return None;
@@ -76,8 +90,10 @@ impl Queue {
 
     /// Notes that a thread of the pool has done a job.
     pub(super) fn ended(&mut self, kind: Kind) {
-        if kind != Kind::Sync {
-            self.on_others = self.on_others.saturating_sub(1);
+        match kind {
+            Kind::Sync => {}
+            Kind::WriteBack => self.is_writing_back = false,
+            Kind::Read | Kind::Removal => self.on_others = self.on_others.saturating_sub(1),
         }
         if kind == Kind::Removal {
             self.is_removing = false;
@@ -90,8 +106,9 @@ impl Queue {
         self.idle > 0 && is_any && self.has_thread_for_others()
     }
 
-    /// Returns the next sync for a thread that is not of the pool.
+    /// Returns the next sync, also for a thread that is not of the pool.
     pub(super) fn take_sync(&mut self) -> Option<Job> {
+        self.written_back = self.written_back.saturating_sub(1);
         self.syncs.pop_front()
     }
 
@@ -116,6 +133,9 @@ impl Queue {
         self.on_others < self.threads.saturating_sub(SYNC_THREADS).max(1)
     }
 }
+
+/// Fewer fsyncs are faster without a write-back.
+const WRITE_BACK_SYNCS_MIN: usize = 32;
 
 /// So many threads do nothing but syncs, whatever else there is to do.
 const SYNC_THREADS: usize = 2;
@@ -218,7 +238,7 @@ mod tests {
             threads: 8,
             ..Queue::default()
         };
-        (0..100).for_each(|_| queue.push(sync()));
+        (0..20).for_each(|_| queue.push(sync()));
         (0..3).for_each(|_| queue.push(read(&folder)));
         (0..3).for_each(|_| queue.push(removal()));
         let first: Vec<_> = (0..8).filter_map(|_| taken(&mut queue)).collect();
@@ -228,6 +248,22 @@ mod tests {
         assert_eq!(taken(&mut queue), Some(Kind::Sync));
         queue.ended(Kind::Read);
         assert_eq!(taken(&mut queue), Some(Kind::Read));
+    }
+
+    #[test]
+    fn many_syncs_share_one_write_back_and_all_still_run() {
+        let mut queue = Queue {
+            threads: 8,
+            ..Queue::default()
+        };
+        for _ in 0..2 {
+            (0..100).for_each(|_| queue.push(sync()));
+            assert_eq!(taken(&mut queue), Some(Kind::WriteBack));
+            assert_eq!(taken(&mut queue), None);
+            queue.ended(Kind::WriteBack);
+            let rest: Vec<Kind> = std::iter::from_fn(|| taken(&mut queue)).collect();
+            assert_eq!(rest, [Kind::Sync; 100]);
+        }
     }
 
     #[test]

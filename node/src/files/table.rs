@@ -33,6 +33,8 @@ pub(crate) struct Table {
     /// How many files are open, those among them that only somebody else still holds.
     open: Arc<AtomicUsize>,
     open_max: usize,
+    /// Counts the calls of [`Self::close_unused`].
+    seconds: u32,
 }
 
 /// Files about to be removed. They are held open, so that none loses its descriptor to the next.
@@ -59,6 +61,8 @@ pub(crate) struct Entry {
     handle: Option<Arc<OpenFile>>,
     /// Used since it was last considered for closing.
     used: bool,
+    /// When `used` was last cleared.
+    unused_since: u32,
     /// Written since its last sync: its descriptor is the one that would report a failed write-back.
     pub(super) dirty: bool,
     /// Was empty when it was opened, and nobody has changed it since.
@@ -74,6 +78,14 @@ impl Entry {
     pub(crate) const fn written(&mut self) {
         self.dirty = true;
         self.is_new = false;
+    }
+
+    /// Returns whether the file was used since the last call.
+    fn take_used(&mut self, now: u32) -> bool {
+        if self.used {
+            self.unused_since = now;
+        }
+        std::mem::take(&mut self.used)
     }
 
     /// Returns whether the file is open for nobody but the table, and can be opened again.
@@ -93,6 +105,7 @@ impl Table {
             ring: VecDeque::new(),
             open: Arc::default(),
             open_max,
+            seconds: 0,
         }
     }
 
@@ -139,6 +152,7 @@ impl Table {
                 path: Some(path),
                 handle: Some(handle),
                 used: true,
+                unused_since: self.seconds,
                 dirty: false,
                 is_new,
                 order: Order::default(),
@@ -208,6 +222,11 @@ impl Table {
         if std::fs::metadata(place).ok()?.len() < LARGE_BYTES {
             return None;
         }
+        self.hold(place)
+    }
+
+    /// As [`Self::hold_large`], for a file of any size.
+    pub(super) fn hold(&mut self, place: &Path) -> Option<Arc<OpenFile>> {
         self.make_room();
         // Without it the removal takes longer, and that is all. Many at once must not take the descriptors of files in use.
         if self.open.load(Ordering::Relaxed) >= self.open_max {
@@ -314,28 +333,52 @@ impl Table {
         }
     }
 
-    /// Closes descriptors until one more fits: first unused clean ones, then used or dirty ones; never the last way to reach
-    /// a removed file, nor one that somebody else holds open anyway.
+    /// Closes clean files from seven eighths of the limit on, unused ones first. Successive calls thus search the whole ring
+    /// before the limit itself forces a dirty file to be closed.
     fn make_room(&mut self) {
-        let mut steps = self.ring.len() * 3;
-        while self.open.load(Ordering::Relaxed) >= self.open_max && steps > 0 {
-            steps -= 1;
-            let Some(id) = self.ring.pop_front() else {
-                return;
-            };
-            let Some(entry) = self.entries.get_mut(&id) else {
-                continue;
-            };
-            if entry.handle.is_none() {
-                continue;
+        let (now, round) = (self.seconds, self.ring.len().min(ROUND_MAX));
+        let soft_max = self.open_max - self.open_max / 8;
+        for (pass, max) in [soft_max, soft_max, self.open_max].into_iter().enumerate() {
+            for _ in 0..round {
+                if self.open.load(Ordering::Relaxed) < max {
+                    return;
+                }
+                self.close_next_if(|entry| match pass {
+                    0 => !entry.take_used(now) && !entry.dirty,
+                    1 => !entry.dirty,
+                    _ => true,
+                });
             }
-            let spared = entry.used || (entry.dirty && steps > self.ring.len());
-            if spared || !entry.is_idle() {
-                entry.used = false;
-                self.ring.push_back(id);
-            } else {
+        }
+    }
+
+    /// Closes some of the files that were not used for [`UNUSED_SECONDS`].
+    pub(super) fn close_unused(&mut self) {
+        self.seconds += 1;
+        let now = self.seconds;
+        for _ in 0..self.ring.len().min(SWEPT_MAX) {
+            self.close_next_if(|entry| {
+                !entry.take_used(now) && !entry.dirty && now - entry.unused_since >= UNUSED_SECONDS
+            });
+        }
+    }
+
+    /// Closes the first file of the ring, or moves it to the end.
+    fn close_next_if(&mut self, may_close: impl FnOnce(&mut Entry) -> bool) {
+        while let Some(id) = self.ring.pop_front() {
+            let Some(entry) = self
+                .entries
+                .get_mut(&id)
+                .filter(|entry| entry.handle.is_some())
+            else {
+                continue;
+            };
+            if may_close(entry) && entry.is_idle() {
                 entry.handle = None;
+            } else {
+                self.ring.push_back(id);
             }
+            return;
         }
     }
 
@@ -356,8 +399,56 @@ impl Table {
     }
 }
 
+/// Bounds the search for a descriptor to close, which would otherwise visit every file while all are in use.
+const ROUND_MAX: usize = 32;
+
+const UNUSED_SECONDS: u32 = 60;
+
+/// Files that one call of [`Table::close_unused`] visits.
+const SWEPT_MAX: usize = 512;
+
 /// To free the blocks of a smaller file takes less than a millisecond.
 const LARGE_BYTES: u64 = 1 << 20;
 
 /// So often a descriptor is looked for before an operation fails.
 const TRIES_MAX: u32 = 50;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_run_of_dirty_files_stays_open_while_clean_ones_can_be_closed() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut table = Table::new(vec![dir.path().to_owned()], 200);
+        for number in 0..600 {
+            let path = FilePath::root(LogDirId(0)).join(&number.to_string());
+            table.open(FileId(number), path, true).unwrap();
+            table.entry(FileId(number)).unwrap().dirty = number < 150;
+            assert!(table.open.load(Ordering::Relaxed) <= 200);
+        }
+        assert!((0..150).all(|number| table.entries[&FileId(number)].handle.is_some()));
+    }
+
+    #[test]
+    fn unused_files_are_closed_unless_dirty_and_reopen_on_demand() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut table = Table::new(vec![dir.path().to_owned()], 100);
+        let ids @ [unused, used, dirty] = [1, 2, 3].map(FileId);
+        for id in ids {
+            let path = FilePath::root(LogDirId(0)).join(&id.0.to_string());
+            table.open(id, path, true).unwrap();
+        }
+        table.entry(dirty).unwrap().written();
+        for _ in 0..=UNUSED_SECONDS {
+            assert_eq!(table.open.load(Ordering::Relaxed), 3);
+            table.handle(used).unwrap();
+            table.close_unused();
+        }
+        assert_eq!(
+            ids.map(|id| table.entries[&id].handle.is_some()),
+            [false, true, true]
+        );
+        assert!(table.handle(unused).is_ok());
+    }
+}

@@ -25,6 +25,7 @@ use super::{
     queue::{Kind, Queue},
     sync_set::SyncSet,
 };
+use crate::sys;
 
 /// Work for a thread that may block.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub(crate) enum Job {
     SyncFile(Arc<SyncSet>, Arc<OpenFile>),
     /// Make the entries of one folder of a set durable, or a file that is not open.
     SyncPlace(Arc<SyncSet>, Arc<Place>),
+    /// Write the dirty pages of the log directories in one pass, ahead of so many queued fsyncs.
+    WriteBack(usize),
     /// Read for the core.
     Read {
         id: OpId,
@@ -58,6 +61,7 @@ impl Job {
     pub(super) const fn kind(&self) -> Kind {
         match self {
             Self::SyncFile(..) | Self::SyncPlace(..) => Kind::Sync,
+            Self::WriteBack(_) => Kind::WriteBack,
             Self::Read { .. } | Self::Warm { .. } => Kind::Read,
             Self::RemoveDir { .. } | Self::LetGo(_) => Kind::Removal,
         }
@@ -69,6 +73,8 @@ impl Job {
 pub(crate) enum Done {
     /// An operation of the core; the file whose later operations may go on, if any.
     Storage(Completion, Option<FileId>),
+    /// The creator thread has finished an entry.
+    Created,
     /// Bytes are in the page cache, or cannot be read.
     Warmed(ConnectionId, Result<(), StorageFault>),
 }
@@ -83,17 +89,19 @@ pub(crate) struct Workers {
 struct Shared {
     queue: Mutex<Queue>,
     wake: Condvar,
+    log_dirs: Vec<PathBuf>,
     fsyncs: OnceLock<Histogram>,
     done: UnboundedSender<Done>,
 }
 
 impl Workers {
     /// Makes a pool without threads whose results go to `done`.
-    pub(crate) fn new(done: UnboundedSender<Done>) -> Self {
+    pub(crate) fn new(log_dirs: Vec<PathBuf>, done: UnboundedSender<Done>) -> Self {
         Self {
             shared: Arc::new(Shared {
                 queue: Mutex::default(),
                 wake: Condvar::new(),
+                log_dirs,
                 fsyncs: OnceLock::new(),
                 done,
             }),
@@ -192,6 +200,9 @@ impl Shared {
                 self.perform(job);
                 queue = locked(&self.queue);
                 queue.ended(kind);
+                if kind == Kind::WriteBack {
+                    self.wake.notify_all();
+                }
                 // To start a thread takes longer than many a sync that it would spare the others: one more at a time, where it
                 // is missed after a whole job has passed, and by a thread that nobody waits for.
                 let is_missed = queue.waiting() > queue.threads && queue.threads < THREADS_MAX;
@@ -229,6 +240,17 @@ impl Shared {
         let done = match job {
             Job::SyncFile(set, file) => set.end(file.sync_data()),
             Job::SyncPlace(set, place) => set.end(place.sync()),
+            Job::WriteBack(fsyncs) => {
+                for dir in &self.log_dirs {
+                    sys::write_back(
+                        dir,
+                        fsyncs
+                            .saturating_mul(DIRTY_BYTES_PER_FSYNC)
+                            .min(DIRTY_BYTES_MAX),
+                    );
+                }
+                None
+            }
             Job::Read {
                 id,
                 file,
@@ -303,6 +325,12 @@ fn remove_dir(path: &Path) -> io::Result<()> {
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
+
+/// With more dirty data per fsync, a pass over the file system saves little, or mostly writes what nobody waits for.
+const DIRTY_BYTES_PER_FSYNC: usize = 256 * 1024;
+
+/// Bounds how long a pass delays every fsync, those of the metadata log included.
+const DIRTY_BYTES_MAX: usize = 128 << 20;
 
 /// Syncs of several files overlap in the device; more threads than this gain nothing on any disk that was measured.
 const THREADS_MAX: usize = 8;

@@ -262,7 +262,7 @@ impl<M: Machine> Shard<M> {
         self.settle();
         self.account_produces();
         self.wake_timer();
-        if !self.put_off.is_empty()
+        if self.put_off.is_ready(&mut self.files)
             && let Some(waker) = self.later.take()
         {
             waker.wake();
@@ -325,21 +325,23 @@ impl<M: Machine> Shard<M> {
     fn carry_out(&mut self) {
         loop {
             self.carry_out_quick();
-            if self.put_off.is_empty() || self.share_used() {
+            self.put_off.budgeted_bytes = self.machine.pending_produce_bytes();
+            if !self.put_off.is_ready(&mut self.files) || self.share_used() {
                 return;
             }
             self.flush_dirty();
             while !self.share_used()
-                && let Some(op) = self.put_off.next()
+                && let Some(op) = self.put_off.next(&mut self.files)
             {
                 self.submit(op);
             }
         }
     }
 
-    /// Returns whether the work on folders has had its share of this turn; it has all of it where nobody is connected.
+    /// Returns whether queued operations have had their share of this turn. At startup they get all of it while nobody is connected.
     fn share_used(&self) -> bool {
-        !self.connections.is_empty()
+        (self.files.is_serving() || !self.connections.is_empty())
+            && !self.put_off.is_full()
             && self.clock.instant().since(self.now.instant) >= FOLDERS_SHARE
     }
 
@@ -348,7 +350,8 @@ impl<M: Machine> Shard<M> {
             match output {
                 Output::Send { connection, frame } => self.on_send(connection, frame),
                 Output::Storage(op) => {
-                    if let Some(op) = self.put_off.take(op) {
+                    let is_long = || self.clock.instant().since(self.now.instant) >= WRITES_SHARE;
+                    if let Some(op) = self.put_off.take(op, &mut self.files, is_long) {
                         self.submit(op);
                     }
                 }
@@ -417,6 +420,8 @@ impl<M: Machine> Shard<M> {
                 self.feed_completions();
                 self.carry_out();
             }
+            // The end of the turn wakes the task that runs the operation.
+            Done::Created => {}
             Done::Warmed(id, result) => {
                 let Some(connection) = self.connections.get_mut(&id) else {
                     return;
@@ -482,6 +487,9 @@ impl<M: Machine> Shard<M> {
 
 /// Work on folders gives way to others after so long a turn.
 const FOLDERS_SHARE: Duration = Duration::from_millis(1);
+
+/// Writes wait for a later turn after so long.
+const WRITES_SHARE: Duration = Duration::from_millis(10);
 
 /// A connection that moved no byte for so long is not one whose requests come one after the other.
 const SILENT_AFTER: Duration = Duration::from_secs(1);

@@ -192,8 +192,8 @@ async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<D
 async fn put_off<M: Machine>(shard: Shared<M>) {
     loop {
         poll_fn(|context| {
-            let mut shard = shard.borrow_mut();
-            if !shard.put_off.is_empty() {
+            let shard = &mut *shard.borrow_mut();
+            if shard.put_off.is_ready(&mut shard.files) {
                 return Poll::Ready(());
             }
             shard.later = Some(context.waker().clone());
@@ -255,6 +255,7 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
             shard.files.shrink();
         }
         shard.files.ask_for_space();
+        shard.files.close_unused();
         shard.tick_monitoring();
         shard.turn(Shard::drop_silent);
         shard.turn(Shard::drop_unauthenticated);

@@ -2,14 +2,15 @@
 
 use std::{
     env,
-    fs::File,
+    fs::{self, File},
     io::{self, IoSlice, IoSliceMut},
     os::fd::BorrowedFd,
+    path::Path,
     sync::LazyLock,
 };
 
 use rustix::{
-    fs::{Advice, fadvise, sendfile},
+    fs::{Advice, fadvise, sendfile, syncfs},
     io::{Errno, ReadWriteFlags, preadv2, retry_on_intr},
     net::{SendAncillaryBuffer, SendFlags, sendmsg},
 };
@@ -33,6 +34,30 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
 pub(super) fn start_writeback(file: &File) {
     // Linux starts to write the dirty pages that it is told to drop. The fsync reports any error.
     let _ = fadvise(file, 0, None, Advice::DontNeed);
+}
+
+pub(super) fn write_back(dir: &Path, dirty_bytes_max: usize) {
+    if dirty_bytes().is_some_and(|bytes| bytes <= dirty_bytes_max)
+        && let Ok(dir) = File::open(dir)
+    {
+        // A file keeps its write error for its own fsync.
+        let _ = syncfs(dir);
+    }
+}
+
+fn dirty_bytes() -> Option<usize> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    let kib = |name: &str| -> Option<usize> {
+        text.split_once(name)?
+            .1
+            .split_whitespace()
+            .next()?
+            .parse()
+            .ok()
+    };
+    kib("\nDirty:")?
+        .checked_add(kib("\nWriteback:")?)?
+        .checked_mul(1024)
 }
 
 pub(super) fn send(

@@ -10,6 +10,7 @@ use std::{
     fs::File,
     io::{self, IoSlice},
     os::fd::AsFd,
+    path::Path,
 };
 
 /// Calls the implementation for this system.
@@ -34,6 +35,12 @@ pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
 /// Hints that a file is about to be fsynced. It may leave the page cache.
 pub(crate) fn start_writeback(file: &File) {
     dispatch!(start_writeback(file));
+}
+
+/// Writes the dirty pages of a directory's file system, unless the machine has more than `dirty_bytes_max`. This only makes the
+/// fsyncs that follow cheaper: durability and error reporting still rest on them.
+pub(crate) fn write_back(dir: &Path, dirty_bytes_max: usize) {
+    dispatch!(write_back(dir, dirty_bytes_max));
 }
 
 /// Writes to a socket. `more` hints that the rest of the message follows at once.

@@ -4,6 +4,7 @@ use std::{
     fs::File,
     io::{self, IoSlice},
     os::{fd::BorrowedFd, unix::fs::FileExt},
+    path::Path,
 };
 
 use rustix::io::{write, writev};
@@ -17,6 +18,8 @@ pub(super) fn fill_cached(_file: &File, _at: u64, _bytes: &mut [u8]) -> io::Resu
 }
 
 pub(super) fn start_writeback(_file: &File) {}
+
+pub(super) fn write_back(_dir: &Path, _dirty_bytes_max: usize) {}
 
 pub(super) fn send(
     socket: BorrowedFd<'_>,

@@ -15,5 +15,6 @@ mod kills;
 mod memory;
 mod monitoring;
 mod records;
+mod scale;
 mod security;
 mod start;
