@@ -15,7 +15,7 @@ use crate::{
     workloads::{Flush, Workload},
 };
 
-static GENERATOR: LazyLock<PathBuf> =
+pub(crate) static GENERATOR: LazyLock<PathBuf> =
     LazyLock::new(|| tools::install("client-tools", "clients").join("go-load"));
 
 pub(crate) struct Sample {

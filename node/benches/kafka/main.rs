@@ -13,6 +13,7 @@ mod cluster;
 mod load;
 mod log_size;
 mod report;
+mod scale;
 mod workloads;
 
 use std::{env, fs};
@@ -58,6 +59,9 @@ fn main() {
         }
     }
     fs::write(dir.join("chart.svg"), report.chart()).unwrap();
+    if is_selected("scale") {
+        scale::run(&dir);
+    }
     if is_selected("log size") {
         log_size::run(&Cluster::start(Product::Seedlog, 1, &dir));
     }

@@ -26,7 +26,7 @@ var (
 	brokers    = flag.String("brokers", "", "bootstrap servers")
 	topic      = flag.String("topic", "", "an existing topic")
 	partitions = flag.Int("partitions", 1, "its partition count")
-	mode       = flag.String("mode", "produce", "produce, consume, latency or commit")
+	mode       = flag.String("mode", "produce", "produce, consume, latency or commit; write or read, for one record per partition")
 	size       = flag.Int("size", 1000, "bytes per record")
 	codec      = flag.String("codec", "none", "none, lz4 or zstd")
 	ca         = flag.String("ca", "", "a PEM file of trusted certificates; enables TLS")
@@ -162,9 +162,14 @@ func main() {
 	flag.Parse()
 	time.AfterFunc(*duration+3*time.Minute, func() { log.Fatal("timed out") })
 	client := connect()
-	touch(client)
+	if *mode != "read" {
+		touch(client)
+	}
 	var measured result
 	switch *mode {
+	case "write":
+	case "read":
+		measured = consume(*partitions * *size)
 	case "produce":
 		measured = produce(client, ready())
 	case "consume":
