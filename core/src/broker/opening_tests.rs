@@ -246,3 +246,15 @@ fn session_counts_min_bytes_over_partitions_that_were_not_due() {
     }
     assert!(host.sent[0].len() > 2000);
 }
+
+#[test]
+fn leader_epoch_from_the_future_is_corruption() {
+    const EPOCH_AT: usize = 12;
+    let mut host = Host::start(Disk::default(), 1, &[]);
+    host.create_with("a", &[("flush.messages", "1000")]);
+    host.produce("a", -1, &["old"]);
+    let mut disk = host.kill();
+    disk.files.get_mut("a-0/00000000000000000000.log").unwrap()[EPOCH_AT] ^= 1;
+    let mut host = Host::start(disk, 2, &[]);
+    assert_eq!(host.produce("a", -1, &["first"]), (0, 0));
+}

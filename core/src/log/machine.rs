@@ -115,6 +115,8 @@ pub struct Log {
     pub(super) kept: Kept,
     pub(super) known: Vec<(Offset, Offset, u32)>,
     pub(super) epochs: EpochCache,
+    /// The partition's leader epoch when the log began to open, if the host knows it.
+    pub(super) opening_epoch: Option<Epoch>,
     pub(super) epoch_file: EpochFile,
     pub(super) producers: Producers,
     pub(super) write_times: WriteTimes,
@@ -167,6 +169,7 @@ impl Log {
             kept: Kept::default(),
             known: Vec::new(),
             epochs: EpochCache::default(),
+            opening_epoch: None,
             epoch_file: EpochFile::default(),
             producers: Producers::default(),
             write_times: WriteTimes::default(),

@@ -5,12 +5,14 @@
 //! is. So a folder without it holds nothing that was ever known to be synced.
 
 use crate::{
-    event::OfflineReason,
+    event::{Event, OfflineReason},
     ids::Uuid,
     log::{
+        checkpoint::parse_epochs,
         event::{LogContext, LogEvent},
         machine::{Log, Pending, State},
         partition_metadata,
+        segment::{FileKind, file_name},
     },
     planted::Planted,
     storage::{FileOp, WriteData},
@@ -33,9 +35,26 @@ impl Log {
             (found, None) => self.topic_id = found,
             (Some(found), Some(asked)) if found == asked || self.planted.has(Planted::B77) => {
                 self.topic_id = Some(found);
-                // A process that died before its first sync has left the id in the page cache alone.
-                if !self.hint.clean && self.hint.synced.max(self.hint.recovery_point) == 0 {
+                let was_never_synced = !self.hint.clean && recovery.synced == 0;
+                if was_never_synced && may_be_foreign && self.has_lost_first_segment(recovery) {
+                    self.set_segments_aside(cx, recovery);
+                    return Ok(true);
+                }
+                if was_never_synced
+                    && let (Some(file), Some(text)) =
+                        (recovery.metadata_file, recovery.metadata.take())
+                {
+                    // The id may be in the page cache alone, and marked clean there if its fsync failed.
                     self.flush.metadata = recovery.metadata_file.take();
+                    recovery.step = Step::Name;
+                    let data = WriteData::from_body(text);
+                    self.ask(
+                        cx,
+                        recovery,
+                        FileOp::Write { file, at: 0, data },
+                        Slot::Name,
+                    );
+                    return Ok(true);
                 }
             }
             (None, Some(asked)) if !may_be_foreign || self.planted.has(Planted::B77) => {
@@ -59,6 +78,53 @@ impl Log {
             return Ok(false);
         }
         self.loaded(cx, recovery)
+    }
+
+    /// Before the first fsync, a power loss can keep a later segment's directory entry and drop the first. The log would then
+    /// claim that the lost records were deleted. A real deletion shows in the log start offset and in the epoch checkpoint.
+    fn has_lost_first_segment(&self, recovery: &Recovery) -> bool {
+        let epochs = recovery
+            .epoch_text
+            .as_ref()
+            .and_then(|text| parse_epochs(text).ok());
+        self.hint.log_start == 0
+            && epochs
+                .unwrap_or_default()
+                .first()
+                .is_none_or(|(_, start)| *start == 0)
+            && recovery
+                .plan
+                .segments
+                .first()
+                .is_some_and(|segment| segment.base > 0)
+    }
+
+    /// Empties the log and lists it again. The files are kept, in case an operator put them there.
+    fn set_segments_aside(&mut self, cx: &mut LogContext<'_>, recovery: &mut Recovery) {
+        self.close_metadata(cx, recovery);
+        recovery.step = Step::Folder;
+        for segment in std::mem::take(&mut recovery.plan.segments) {
+            let name = file_name(segment.base, FileKind::Log);
+            let (from, to) = (
+                self.dir.join(&name),
+                self.dir.join(&format!("{name}.stray")),
+            );
+            if segment.log > 0 {
+                cx.events.push(LogEvent::Notice(Event::TailCut {
+                    partition: self.partition.clone(),
+                    file: from.clone(),
+                    at: 0,
+                    bytes: segment.log,
+                    end: 0,
+                }));
+            }
+            self.ask(
+                cx,
+                recovery,
+                FileOp::Rename { from, to },
+                Slot::Must(FileKind::Log),
+            );
+        }
     }
 
     fn close_metadata(&mut self, cx: &mut LogContext<'_>, recovery: &mut Recovery) {

@@ -8,7 +8,7 @@
 //! | `Clear` | leftovers go | `ClearSync` or `Load` |
 //! | `ClearSync` | the folder is synced, so that `.deleted` files may go | `Load` |
 //! | `Load` | topic id and epoch table are read | `Name`, `Tail` or done; given up when the folder is another topic's |
-//! | `Name` | `partition.metadata` is written where there is none | `Tail` or done |
+//! | `Name` | `partition.metadata` is written where none is known to be durable | `Tail` or done |
 //! | `Tail` | the indexes of the segment with the recovery point are read | `Scan`, or done when clean |
 //! | `Scan` | batches from the recovery point on are read and checked | `Cut` |
 //! | `Cut` | what is torn past the recovery point is cut off | `Sync` |
@@ -18,6 +18,7 @@
 //! understands. Damage below the synced mark is never cut: the log goes offline, naming file and position.
 //! A truncation runs the same machine from `Tail` on, with an offset to stop at. Both end by reloading the producer state.
 
+mod epochs;
 mod identity;
 mod plan;
 mod scanning;
@@ -26,7 +27,7 @@ mod truncating;
 
 use crate::{
     event::{Event, OfflineReason},
-    ids::{Epoch, Offset},
+    ids::Offset,
     log::{
         OpenHint,
         checkpoint::parse_epochs,
@@ -641,10 +642,4 @@ fn indexes_of(found: &FoundSegment) -> Indexes {
         (Some(offsets), Some(times)) => Indexes::Files { offsets, times },
         _ => Indexes::Broken,
     }
-}
-
-/// Compares a batch's epoch with the table.
-fn agrees(table: Option<&EpochCache>, base: Offset, epoch: Epoch) -> bool {
-    let known = table.and_then(|table| table.epoch_for(base));
-    known.is_none_or(|known| known == epoch)
 }

@@ -19,7 +19,7 @@ use crate::{
     storage::{FileOp, WriteData},
 };
 
-use super::{Cut, Recovery, Refusal, Slot, Step, agrees};
+use super::{Cut, Recovery, Refusal, Slot, Step, epochs::agrees};
 
 /// How many bytes of a segment are read at once.
 const CHUNK_BYTES: u32 = 1 << 20;
@@ -314,6 +314,7 @@ impl Log {
             let is_certain = facts.base < recovery.recovery_point && facts.base >= self.start;
             if !recovery.chain.accept(&facts)
                 || !crc_fits(batch)
+                || self.is_future_epoch(recovery, facts.epoch)
                 || (is_certain && !agrees(recovery.epoch_table.as_ref(), facts.base, facts.epoch))
             {
                 return ChunkEnd::Bad;

@@ -126,3 +126,36 @@ fn deleted_log_frees_its_name_even_if_the_disk_was_full() {
     host.run();
     assert!(host.events.contains(&LogEvent::Unlinked));
 }
+
+#[test]
+fn unsynced_log_without_its_first_segment_is_empty_unless_that_was_deleted() {
+    for is_deleted in [false, true] {
+        let (mut disk, _) = stopped();
+        disk.damage(&dir().join("00000000000000000000.log"), None);
+        if is_deleted {
+            disk.damage(
+                &dir().join("leader-epoch-checkpoint"),
+                Some(b"0\n1\n0 2\n".to_vec()),
+            );
+        }
+        let host = Host::opened(disk, small_config(), found(fresh(), TOPIC_ID, 0));
+        assert!(host.log.is_open());
+        assert_eq!(host.log.end(), if is_deleted { 26 } else { 0 });
+        assert_ne!(
+            host.files().keys().any(|name| name.ends_with(".log.stray")),
+            is_deleted
+        );
+    }
+}
+
+#[test]
+fn id_that_is_not_known_to_be_durable_is_written_again() {
+    let mut disk = Host::opened(Disk::new(), small_config(), fresh()).disk;
+    disk.crash(Keep::All);
+    let mut host = Host::new(small_config(), found(fresh(), TOPIC_ID, 0));
+    host.disk = disk;
+    host.fail = Some((|op| matches!(op, FileOp::Write { .. }), FaultKind::Io));
+    host.open();
+    host.run();
+    assert!(host.events.iter().any(|event| matches!(event, LogEvent::Offline { file, .. } if file.name() == "partition.metadata")));
+}

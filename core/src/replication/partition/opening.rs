@@ -35,7 +35,7 @@ impl Partition {
     ) -> bool {
         let is_opening = self.state == PartitionState::Opening;
         if is_opening {
-            self.log.open(log);
+            self.log.open_in_epoch(log, self.assignment.epoch);
             self.settle(log, effects);
         }
         is_opening
