@@ -33,6 +33,8 @@ pub struct BatchMark {
 pub(super) struct Ledger {
     files: BTreeMap<InodeId, Vec<BatchMark>>,
     unsynced: BTreeSet<InodeId>,
+    /// Files that were corrupted at rest.
+    corrupt: BTreeSet<InodeId>,
 }
 
 impl Ledger {
@@ -52,7 +54,11 @@ impl Ledger {
         let marks = self.files.entry(id).or_default();
         let kept = marks.partition_point(|mark| mark.end <= from && mark.end <= bytes.len());
         let before = marks.split_off(kept);
-        extend(marks, bytes, step);
+        extend(marks, bytes, 0, step);
+        if self.corrupt.contains(&id) {
+            // A broker that has not read the corrupt batch appends behind it.
+            extend(marks, bytes, from, step);
+        }
         for mark in &mut marks[kept..] {
             let old = before.binary_search_by_key(&mark.at, |old| old.at);
             if let Ok(old) = old.map(|at| before[at])
@@ -93,7 +99,7 @@ impl Ledger {
         for (id, marks) in &mut self.files {
             let bytes = tree.file(*id).map_or(&[][..], |content| content.bytes());
             keep_intact(marks, bytes);
-            extend(marks, bytes, step);
+            extend(marks, bytes, 0, step);
             for mark in marks {
                 mark.durable.get_or_insert(step);
             }
@@ -105,6 +111,7 @@ impl Ledger {
         if tree.inode(id).is_none() {
             self.files.remove(&id);
         } else if let Some(marks) = self.files.get_mut(&id) {
+            self.corrupt.insert(id);
             keep_intact(
                 marks,
                 tree.file(id).map_or(&[][..], |content| content.bytes()),
@@ -123,9 +130,9 @@ impl Ledger {
     }
 }
 
-/// Reads whole batches after the last known one.
-fn extend(marks: &mut Vec<BatchMark>, bytes: &[u8], step: u64) {
-    let mut at = marks.last().map_or(0, |mark| mark.end);
+/// Reads whole batches after the last known one, but not before position `from`.
+fn extend(marks: &mut Vec<BatchMark>, bytes: &[u8], from: usize, step: u64) {
+    let mut at = marks.last().map_or(0, |mark| mark.end).max(from);
     while let Some(header) = BatchHeader::read(&bytes[at.min(bytes.len())..]) {
         let end = at + header.size;
         // A power loss leaves headers without their records.

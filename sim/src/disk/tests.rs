@@ -347,6 +347,14 @@ fn ledger_knows_since_when_a_batch_is_durable() {
     assert_eq!(damaged.unwrap().path, "t-0/00000000000000000000.log");
     let id = bench.device.disk.segments("t-0")[0];
     assert!(bench.device.disk.batches(id).is_empty());
+    let end = bench.read(1).len();
+    let next = batch::encode(&[ValueId(8)], 10, 1);
+    bench.write(1, end as u64, &next).unwrap();
+    assert_eq!(
+        bench.device.disk.batches(id)[0].at,
+        end,
+        "an append behind the corruption"
+    );
 }
 
 #[test]

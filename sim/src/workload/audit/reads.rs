@@ -40,8 +40,21 @@ pub(super) fn records_from(mut bytes: &[u8], from: i64) -> Vec<SeenRecord> {
 }
 
 pub(super) async fn lookups(auditor: &mut Auditor) -> Step {
-    let mut log = Partition::target(auditor).await?;
-    let (start, end) = (log.start().await?, log.end().await?);
+    loop {
+        let mut log = Partition::target(auditor).await?;
+        let start = log.start().await?;
+        let result = lookups_from(auditor, &mut log, start).await;
+        // Retention deletes records in a healthy cluster too. That ends with the log, so it uses up no attempt.
+        let is_interrupted =
+            auditor.plan.must_complete && matches!(result, Err(super::Stop::Interrupted(_)));
+        if !is_interrupted || !log.start().await.is_ok_and(|now| now > start) {
+            return result;
+        }
+    }
+}
+
+async fn lookups_from(auditor: &mut Auditor, log: &mut Partition, start: i64) -> Step {
+    let end = log.end().await?;
     let (mut records, mut next) = (Vec::new(), start);
     for _ in 0..FETCHES_MAX {
         if next >= end {
@@ -54,11 +67,11 @@ pub(super) async fn lookups(auditor: &mut Auditor) -> Step {
         }
     }
     if !records.is_empty() {
-        by_offset(auditor, &log, &records).await?;
+        by_offset(auditor, log, &records).await?;
         let result = async {
-            by_epoch(&log, &records).await?;
+            by_epoch(log, &records).await?;
             auditor.basis = Basis::TimeIndex(auditor.plan.target.place);
-            by_time(auditor, &log, &records).await
+            by_time(auditor, log, &records).await
         }
         .await;
         if let Err(super::Stop::Wrong(..)) = result {
