@@ -10,7 +10,8 @@ use crate::{
     protocol::{encode_request, messages::ProduceRequestData},
 };
 
-const LOGS: usize = 1100;
+/// More than close at once, and few enough for the controller to elect their leaders without a timeout.
+const LOGS: usize = 600;
 
 fn produce_to_all() -> ProduceRequestData {
     let mut request = produce_request("0", -1, &["value"]);

@@ -72,7 +72,7 @@ impl Partition {
                 self.trust_leader(log.planted);
                 // Before any other field of the answer: the rest is about a log that this one is not a prefix of.
                 if let Some(diverging) = answer.diverging {
-                    self.on_diverging(log, diverging, effects);
+                    self.on_diverging(log, diverging, answer.log_start, effects);
                 } else {
                     self.take_records(log, answer, effects);
                 }
@@ -163,12 +163,17 @@ impl Partition {
         &mut self,
         log: &mut LogContext<'_>,
         diverging: EpochEnd,
+        leader_start: Offset,
         effects: &mut Effects,
     ) {
         let Some(cut) = Following::on_diverging(&self.log, diverging, log.planted) else {
             return self.pause_following(log);
         };
-        self.begin_cut(log, cut.to, cut.fully, effects);
+        // The leader forgets the epochs below its log start, so uncommitted records that would stay there may have diverged too.
+        let is_unverifiable = cut.to == leader_start
+            && self.high_watermark < cut.to
+            && !self.assignment.isr.contains(&self.assignment.local);
+        self.begin_cut(log, cut.to, cut.fully || is_unverifiable, effects);
     }
 
     fn begin_cut(
