@@ -195,7 +195,7 @@ fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Bat
     );
     let said = dump(tools, &["--index-sanity-check"], &indexes, &[]);
     // What the active segment's index had in memory only is made again at the next start.
-    let lost = usize::from(end == "killed");
+    let lost = usize::from(end == "killed" || !has_indexed_batch(&logs[logs.len() - 1]));
     let passed = said
         .lines()
         .filter(|line| line.ends_with("passed sanity check."))
@@ -220,6 +220,13 @@ fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Bat
         logs.len(),
         batches.len()
     );
+}
+
+/// As in Kafka, the offset index is empty until a batch starts after `index.interval.bytes`.
+fn has_indexed_batch(log: &Path) -> bool {
+    let batches = Batch::split(&fs::read(log).expect("the segment is readable"));
+    let before_last = batches.iter().rev().skip(1);
+    before_last.map(|batch| batch.bytes.len()).sum::<usize>() > 4096
 }
 
 /// What the tool says on standard error about each good segment but that of offset 0: it expects every file to begin there.
