@@ -10,8 +10,7 @@ use crate::{
     protocol::{encode_request, messages::ProduceRequestData},
 };
 
-/// More than close at once, and few enough for the controller to elect their leaders without a timeout.
-const LOGS: usize = 600;
+const LOGS: usize = 1100;
 
 fn produce_to_all() -> ProduceRequestData {
     let mut request = produce_request("0", -1, &["value"]);
@@ -28,6 +27,9 @@ fn opening_all() -> Host {
     host.ask(9, &produce_to_all());
 
     let mut host = Host::start(host.stop(), 2, &[]);
+    // The controller elects so many leaders over several timeouts.
+    (0..10).for_each(|_| host.wait(1));
+    assert!(host.events.contains(&Event::Ready));
     host.hold_reads();
     let bytes = encode_request(9, 7, "test", &produce_to_all())
         .unwrap()

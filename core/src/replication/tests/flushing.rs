@@ -248,3 +248,39 @@ fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
     assert_eq!(members(&asked), [FOLLOWER]);
     assert_eq!(leader.broker.deadline(), None, "the answer will tell");
 }
+
+#[test]
+fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() {
+    for is_deleted in [false, true] {
+        let (mut controller, mut old) = leader_with_a_batch();
+        let end_offset = old.broker.partition().log().end();
+        assert!(old.broker.produce(0, &old.disk, Acks::Leader, 2));
+        controller.partition.isr = vec![FOLLOWER];
+        old.hear_of(&controller, FOLLOWER);
+        old.work();
+        let Readiness::Fetch(sent) = old
+            .broker
+            .partition()
+            .readiness(Instant::ORIGIN, PlantedSet::NONE)
+        else {
+            panic!("a follower fetches");
+        };
+        let log_start = if is_deleted { end_offset } else { 0 };
+        let epoch = sent.last_fetched_epoch.unwrap();
+        let response = FetchedPartition {
+            diverging: Some(EpochEnd { epoch, end_offset }),
+            log_start,
+            ..FetchedPartition::default()
+        };
+        old.broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, |partition, log, effects| {
+                partition.on_fetched(log, &sent, &response, effects);
+                partition.cut(log, effects);
+            });
+        });
+        old.broker.turn(0, &old.disk);
+        old.work();
+        let log = old.broker.partition().log();
+        assert_eq!((log.start(), log.end()), (log_start, end_offset));
+    }
+}
