@@ -103,7 +103,7 @@ fn compare(
         .remove(&place)
         .unwrap_or_default();
     // The segments of a log that was emptied stay on disk for a moment.
-    batches.retain(|mark| probe.start < probe.end || mark.base < probe.end);
+    batches.retain(|mark| probe.start < probe.end || mark.last < probe.end);
     let on_disk = batches.last().map_or(0, |mark| mark.last + 1);
     let mut expected: Vec<(Epoch, Offset)> = Vec::new();
     for mark in batches.iter().filter(|mark| mark.last >= probe.start) {
