@@ -2,7 +2,9 @@
 
 use super::tests::{CLIENT, CONTROLLER, Disk, Host};
 use crate::{
-    controller::records::{ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION},
+    controller::records::{
+        ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, METADATA_VERSION_MAX,
+    },
     event::Event,
     forwarding::{self, Answered, Principal},
     ids::{Epoch, NodeId, Uuid},
@@ -288,7 +290,7 @@ fn register(host: &mut Host, listener: &str) -> i64 {
         .with_host(text("elsewhere"))
         .with_port(9_094);
     let features = [
-        (METADATA_VERSION, 1, 3),
+        (METADATA_VERSION, 1, METADATA_VERSION_MAX.cast_signed()),
         ("group.version", 0, 1),
         ("transaction.version", 0, 2),
         (ELIGIBLE_LEADER_REPLICAS_VERSION, 0, 1),

@@ -28,7 +28,7 @@ pub(crate) const ALL: [(&str, Scenario); 3] = [
 ];
 
 const OLD_LEVELS: [i16; 3] = [1, 0, 0];
-const NEW_LEVELS: [i16; 3] = [3, 1, 2];
+const NEW_LEVELS: [i16; 3] = [4, 1, 2];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn levels(address: SocketAddr) -> [i16; 3] {

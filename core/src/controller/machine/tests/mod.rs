@@ -15,7 +15,9 @@ use crate::{
             BrokerRegistrationResponseData, CreateTopicsRequestData, DeleteTopicsRequestData,
             wire_string, wire_uuid,
         },
-        records::{ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, VoterV1},
+        records::{
+            ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, METADATA_VERSION_MAX, VoterV1,
+        },
     },
     ids::Uuid,
     protocol::messages::{
@@ -229,7 +231,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
     let feature = |name| BrokerFeature {
         name: wire_string(name),
         min_supported_version: 0,
-        max_supported_version: 3,
+        max_supported_version: METADATA_VERSION_MAX.cast_signed(),
         ..BrokerFeature::default()
     };
     BrokerRegistrationRequestData {
