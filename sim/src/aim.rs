@@ -38,6 +38,9 @@ impl Fault {
             | Self::Damage { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
+            | Self::Snapshot { node }
+            | Self::Restore { node, .. }
+            | Self::NeverReturn { node }
             | Self::Link { node, .. } => *node = to,
             Self::Cut { cut, .. } | Self::Jam { path: cut, .. } => {
                 for ends in [&mut cut.from, &mut cut.to] {
@@ -56,6 +59,7 @@ impl Fault {
             | Self::Member { .. }
             | Self::AtStep(..)
             | Self::Audit { .. }
+            | Self::LoseMajority { .. }
             | Self::Lull { .. } => {}
         }
         self

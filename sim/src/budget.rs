@@ -42,7 +42,10 @@ impl Budget {
             Fault::Aimed { fault, .. } => self.allows(fault, lossy),
             // A lost or lying disk is one copy gone for good.
             Fault::Wipe { .. } => lossy + 1 < self.min_isr,
+            // One disk may go back in time, whatever the min ISR: the checkers count the replicas that were in sync.
+            Fault::Restore { .. } => lossy == 0,
             Fault::Disk { fault, .. } => match fault {
+                PlannedDiskFault::LieAboutLogs { .. } => lossy == 0,
                 PlannedDiskFault::Lie { .. } | PlannedDiskFault::LoseWrite { .. } => {
                     lossy + 1 < self.min_isr
                 }
@@ -76,6 +79,9 @@ impl Budget {
             | Fault::AtStep(..)
             | Fault::Audit { .. }
             | Fault::Limit { .. }
+            | Fault::Snapshot { .. }
+            | Fault::NeverReturn { .. }
+            | Fault::LoseMajority { .. }
             | Fault::Lull { .. } => true,
         }
     }

@@ -36,6 +36,8 @@ pub enum Trigger {
         #[serde(default)]
         after_ms: u64,
     },
+    /// After the verdict and the audits, for a fault from which only an operator can recover. Only safety is checked afterwards.
+    End,
 }
 
 /// Where in a storage operation a fault strikes.

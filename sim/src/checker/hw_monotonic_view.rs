@@ -70,7 +70,9 @@ impl Checker for HwMonotonicView {
 impl HwMonotonicView {
     fn node(&mut self, ghost: &Ghost, node: usize, change: &NodeChange<'_>, at: SimTime) {
         match change {
-            NodeChange::LostPower { .. } | NodeChange::Wiped => self.forgive(ghost, node, at, at),
+            NodeChange::LostPower { .. } | NodeChange::Wiped | NodeChange::Restored { .. } => {
+                self.forgive(ghost, node, at, at)
+            }
             NodeChange::Damaged(_) => {
                 for place in ghost
                     .places()

@@ -103,7 +103,9 @@ impl MetadataLogs {
         {
             log.read(disk);
         }
-        if let (NodeChange::Wiped, Some(log)) = (change, self.logs.get_mut(&node)) {
+        if let (NodeChange::Wiped | NodeChange::Restored { .. }, Some(log)) =
+            (change, self.logs.get_mut(&node))
+        {
             log.snapshot_end = 0;
         }
         // What a disk held when it was replaced may still be under way to the leader, which counts it: it stays until there is a new log.

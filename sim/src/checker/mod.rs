@@ -181,6 +181,11 @@ pub enum NodeChange<'a> {
     Lied,
     /// All faults are over but one of this node: it is dead, or cut off one way, to the end of the run.
     LeftBehind,
+    /// Its whole disk was restored from a snapshot while it was down.
+    Restored {
+        /// Its logs before the restore.
+        before: &'a LogView,
+    },
 }
 
 impl NodeChange<'_> {
@@ -201,6 +206,7 @@ impl NodeChange<'_> {
             | Self::Damaged(_)
             | Self::Wiped
             | Self::Lied
+            | Self::Restored { .. }
             | Self::LeftBehind => false,
         }
     }

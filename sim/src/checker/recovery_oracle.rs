@@ -102,6 +102,16 @@ impl RecoveryOracle {
                 };
                 self.left.insert(node, left);
             }
+            NodeChange::Restored { .. } => {
+                let logs = ghost::view(ghost.places(), disk);
+                self.left.insert(
+                    node,
+                    Left {
+                        logs,
+                        by_power: true,
+                    },
+                );
+            }
             NodeChange::Wiped => {
                 self.left.remove(&node);
             }

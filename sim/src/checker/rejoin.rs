@@ -52,7 +52,8 @@ impl Checker for Rejoin {
                 if phase >= Phase::Settle {
                     state.failed_starts += 1;
                 }
-                let is_well = !state.damaged && !ghost.is_double(*node);
+                let is_well =
+                    !state.damaged && !ghost.is_double(*node) && !ghost.has_lost_majority();
                 if state.failed_starts > STARTS_MAX && is_well {
                     verdict.fail(
                         "a node whose disk is well starts once the faults are over",
@@ -63,7 +64,8 @@ impl Checker for Rejoin {
                     );
                 }
             }
-            NodeChange::LostDirty { .. } | NodeChange::LeftBehind => {}
+            NodeChange::LostDirty { .. } | NodeChange::LeftBehind | NodeChange::Restored { .. } => {
+            }
             NodeChange::StopOverdue => {
                 state.ready = false;
                 let (phase, _) = ghost.phase();

@@ -53,7 +53,10 @@ impl Checker for TruncBelowHw {
             Seen::Node {
                 node,
                 change:
-                    NodeChange::LostPower { .. } | NodeChange::LostDirty { .. } | NodeChange::Wiped,
+                    NodeChange::LostPower { .. }
+                    | NodeChange::LostDirty { .. }
+                    | NodeChange::Wiped
+                    | NodeChange::Restored { .. },
                 ..
             } => self.held.retain(|(known, _), _| known != node),
             _ => {}

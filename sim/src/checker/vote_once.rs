@@ -75,7 +75,7 @@ impl Checker for VoteOnce {
             }
             Seen::Node {
                 node,
-                change: NodeChange::Wiped,
+                change: NodeChange::Wiped | NodeChange::Restored { .. },
                 ..
             } => {
                 self.nodes.remove(node);

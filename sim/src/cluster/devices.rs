@@ -44,6 +44,11 @@ impl Cluster {
                 until: now.plus_millis(*for_ms),
                 syncs_only: *syncs_only,
             },
+            PlannedDiskFault::LieAboutLogs { for_ms } => {
+                device.lie_about_logs(now.plus_millis(*for_ms));
+                self.plan.lossy += 1;
+                return Effect::Later;
+            }
             PlannedDiskFault::Full { room, for_ms } => {
                 device.limit_room(Some(*room));
                 self.engine

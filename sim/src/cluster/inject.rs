@@ -11,6 +11,7 @@ use crate::{
     budget::Budget,
     checker::{NodeChange, Phase},
     disk::{Damage, Survival},
+    network::Cut,
     plan::{Decisive, Fault, Glob, PlannedFault, Trigger},
     trace::What,
 };
@@ -55,7 +56,8 @@ impl Cluster {
             return;
         };
         let is_standing = waiting.planned.when == Trigger::Heal;
-        if waiting.done || is_standing == (self.phase == Phase::Safety) {
+        let is_late = is_standing || waiting.planned.when == Trigger::End;
+        if waiting.done || is_late == (self.phase == Phase::Safety) {
             return;
         }
         waiting.done = true;
@@ -147,7 +149,7 @@ impl Cluster {
             }
         }
         self.trace_line(|| What::Fault("all faults end".to_owned()));
-        for index in self.plan.standing() {
+        for index in self.plan.waiting_for(&Trigger::Heal) {
             self.fire(index);
         }
     }
@@ -199,12 +201,7 @@ impl Cluster {
             Fault::Disk { node, fault } => self.arm_disk(*node, fault),
             Fault::Clock { node, fault } => self.upset_clock(*node, *fault),
             Fault::Link { node, fault } => self.upset_links(*node, *fault),
-            Fault::Cut { cut, for_ms } => {
-                let until = self.engine.now().plus_millis(*for_ms);
-                self.network.cut(*cut, until);
-                self.engine.schedule(until, Happening::CutOver);
-                Effect::Now
-            }
+            Fault::Cut { cut, for_ms } => self.partition_network(*cut, *for_ms),
             Fault::Ordered { order } => self.order(order),
             Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
             Fault::AtStep(step, micros, fault) => self.await_step(*step, *micros, fault),
@@ -214,12 +211,27 @@ impl Cluster {
                 Effect::Later
             }
             Fault::Lull { for_ms } => self.rest(*for_ms),
+            Fault::Snapshot { node } => self.take_snapshot(*node),
+            Fault::Restore {
+                node,
+                directory,
+                down_ms,
+            } => self.restore(*node, directory.as_ref(), millis(*down_ms)),
+            Fault::NeverReturn { node } => self.never_return(*node),
+            Fault::LoseMajority { first } => self.lose_majority(*first),
             Fault::Jam { path, jam, for_ms } => {
                 let now = self.engine.now();
                 self.network.jam(now, *path, now.plus_millis(*for_ms), *jam);
                 Effect::Now
             }
         }
+    }
+
+    fn partition_network(&mut self, cut: Cut, for_ms: u64) -> Effect {
+        let until = self.engine.now().plus_millis(for_ms);
+        self.network.cut(cut, until);
+        self.engine.schedule(until, Happening::CutOver);
+        Effect::Now
     }
 
     /// Lets what was blocked by cuts that are over go on its way.
@@ -229,7 +241,7 @@ impl Cluster {
         }
     }
 
-    fn crash(&mut self, node: usize, down_nanos: u64) -> Effect {
+    pub(super) fn crash(&mut self, node: usize, down_nanos: u64) -> Effect {
         if !self.hosts[node].is_running() {
             return Effect::None;
         }
@@ -248,6 +260,7 @@ impl Cluster {
         }
         self.end_operations(node);
         let before = self.log_view(node);
+        let unwritten = self.hosts[node].device.disk.take_unwritten();
         let loss = self.hosts[node].device.lose_power(now, survival);
         self.lose_process(node, true);
         for (kind, lost) in [(UNSYNCED_LOSS, loss.files), (ENTRY_LOST, loss.entries)] {
@@ -257,6 +270,12 @@ impl Cluster {
         }
         let before = &before;
         self.node_changed(node, NodeChange::LostPower { before, loss });
+        for done in &unwritten {
+            self.node_changed(node, NodeChange::Damaged(done));
+        }
+        if !unwritten.is_empty() {
+            self.tally.fault("lying-sync").effective += 1;
+        }
         self.return_after(node, down_nanos);
         Effect::Now
     }
@@ -278,12 +297,17 @@ impl Cluster {
             return Effect::None;
         }
         let effect = self.crash(node, down_nanos);
+        self.replace_disk(node);
+        effect
+    }
+
+    /// Gives a node that is down an empty disk.
+    pub(super) fn replace_disk(&mut self, node: usize) {
         let host = &mut self.hosts[node];
         host.device.wipe(host.seat.config.log_dirs);
+        self.disasters.drop_snapshot(node);
         self.plan.lossy += 1;
         self.node_changed(node, NodeChange::Wiped);
-
-        effect
     }
 
     fn pause(&mut self, node: usize, nanos: u64) -> Effect {

@@ -26,6 +26,7 @@ mod catching_up;
 mod client_side;
 mod control;
 mod devices;
+mod disasters;
 mod host;
 mod inject;
 mod naming;
@@ -80,6 +81,7 @@ pub struct Cluster {
     topics: Vec<TopicPlan>,
     tally: Tally,
     taps: taps::Taps,
+    disasters: disasters::Disasters,
     phase: Phase,
     sent_pending: BTreeSet<(usize, ConnectionId)>,
     /// Who said last that it leads a partition, and where its epoch began.
@@ -157,6 +159,7 @@ impl Cluster {
             probe: Probe::default(),
             tally: Tally::default(),
             taps: taps::Taps::default(),
+            disasters: disasters::Disasters::default(),
             phase: Phase::SetUp,
             sent_pending: BTreeSet::new(),
             led_by: BTreeMap::new(),

@@ -30,11 +30,11 @@ impl Cluster {
     /// Starts a new incarnation.
     pub(super) fn start(&mut self, node: usize) {
         let now = self.engine.now();
-        let host = &mut self.hosts[node];
-        host.returning = false;
-        if host.is_running() {
+        self.hosts[node].returning = false;
+        if self.hosts[node].is_running() || self.is_kept_down(node) {
             return;
         }
+        let host = &mut self.hosts[node];
         host.incarnation += 1;
         host.starts += 1;
         host.clock.restart(now, host.stream.magnitude(1..=1 << 50));

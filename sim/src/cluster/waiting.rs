@@ -43,16 +43,18 @@ impl PlanRunner {
         timed
             .filter_map(|(index, fault)| match fault.planned.when {
                 Trigger::At(at_ms) => Some((index, at_ms)),
-                Trigger::Storage { .. } | Trigger::Event { .. } | Trigger::Heal => None,
+                Trigger::Storage { .. } | Trigger::Event { .. } | Trigger::Heal | Trigger::End => {
+                    None
+                }
             })
             .collect()
     }
 
-    /// Returns the faults that begin when all others end.
-    pub(super) fn standing(&self) -> Vec<usize> {
+    /// Returns the faults that wait for a trigger.
+    pub(super) fn waiting_for(&self, trigger: &Trigger) -> Vec<usize> {
         let all = self.faults.iter().enumerate();
-        let standing = all.filter(|(_, fault)| fault.planned.when == Trigger::Heal);
-        standing.map(|(index, _)| index).collect()
+        let waiting = all.filter(|(_, fault)| fault.planned.when == *trigger);
+        waiting.map(|(index, _)| index).collect()
     }
 
     pub(super) fn watches_storage(&self, node: usize) -> bool {

@@ -150,6 +150,8 @@ pub struct Device {
     found_full: bool,
     /// The operations that an injected fault failed, until their process sees the error.
     injected: Vec<(OpId, (OpKind, String))>,
+    /// Until when fsyncs of partition logs lie.
+    lies_until: SimTime,
     tally: DiskTally,
 }
 
@@ -178,6 +180,7 @@ impl Device {
             armed: VecDeque::new(),
             found_full: false,
             injected: Vec::new(),
+            lies_until: SimTime::START,
             tally: DiskTally::default(),
         }
     }
@@ -298,6 +301,10 @@ impl Device {
         self.armed.push_back(Armed { fault, hit: false });
     }
 
+    pub(crate) const fn lie_about_logs(&mut self, until: SimTime) {
+        self.lies_until = until;
+    }
+
     /// Limits how many more bytes the disk has room for.
     pub fn limit_room(&mut self, room: Option<u64>) {
         self.found_full = false;
@@ -323,6 +330,7 @@ impl Device {
     /// Ends every fault that still waits.
     pub fn heal(&mut self) {
         self.armed.clear();
+        self.lies_until = SimTime::START;
         self.limit_room(None);
         self.latency.slow_permille = 0;
     }
@@ -414,7 +422,12 @@ impl Device {
             (Some(fault), _) => self.fail(&fault, flight),
             (None, Some(scope)) => {
                 let everything = self.stream.one_in(2);
-                self.disk.sync(scope, everything);
+                if now < self.lies_until {
+                    self.disk.sync_except_logs(scope, everything);
+                } else {
+                    self.disk.write_cache_out();
+                    self.disk.sync(scope, everything);
+                }
                 Ok(OpResult::Done)
             }
             (None, None) => self.disk.apply(&flight.op),

@@ -93,6 +93,14 @@ impl Ledger {
         }
     }
 
+    /// Stamps a file's batches after an fsync that lied: the broker may rely on them like on any others.
+    pub(super) fn claim_synced(&mut self, id: InodeId, step: u64) {
+        let marks = self.files.get_mut(&id).into_iter().flatten().rev();
+        for mark in marks.take_while(|mark| mark.durable.is_none()) {
+            mark.durable = Some(step);
+        }
+    }
+
     /// Compares with what a power loss left: what is still there is durable now.
     pub(super) fn settle(&mut self, tree: &Tree, step: u64) {
         self.files.retain(|id, _| tree.inode(*id).is_some());

@@ -4,7 +4,7 @@
 //! file length and any dependency-closed subset of entry changes that the drawn [`Survival`] leaves. This module is the file
 //! system at the instant an operation takes effect; when that is, and whether it fails, is decided by [`Device`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use seedlog_core::storage::{
@@ -18,6 +18,7 @@ mod device;
 mod file;
 mod lane;
 mod ledger;
+mod rollback;
 mod segments;
 #[cfg(test)]
 mod tests;
@@ -44,6 +45,8 @@ pub struct Disk {
     capacity: Option<u64>,
     /// After a failed sync the cache shows what the disk holds.
     reverts: bool,
+    /// Files whose last fsync lied.
+    unwritten: BTreeSet<InodeId>,
 }
 
 /// What a sync promised to cover when it was submitted.
@@ -82,6 +85,7 @@ impl Disk {
             step: 0,
             capacity: None,
             reverts: false,
+            unwritten: BTreeSet::new(),
         }
     }
 
@@ -230,6 +234,7 @@ impl Disk {
 
     /// A sync failed: its files' dirty pages are forgotten.
     pub(super) fn fail_sync(&mut self, scope: &SyncScope) {
+        self.write_cache_out();
         self.step += 1;
         for (id, _) in &scope.files {
             if let Some(content) = self.tree.file_mut(*id) {

@@ -46,6 +46,12 @@ impl Ghost {
                     }
                 }
             }
+            NodeChange::Restored { before } => {
+                for (place, from) in self.lose(at, node, before, disk, false) {
+                    let known = &mut self.known[place.0];
+                    known.lose(at, node, (from, known.deletion.end), true);
+                }
+            }
             NodeChange::Wiped => self.wiped(at, node),
             NodeChange::Lied => {
                 self.beyond.insert(node);

@@ -286,7 +286,7 @@ impl Ghost {
     #[must_use]
     pub fn is_beyond_any(&self) -> bool {
         let mut known = self.known.iter();
-        known.any(|known| self.lied.len() >= known.promise.min_isr)
+        self.has_lost_majority() || known.any(|known| self.lied.len() >= known.promise.min_isr)
     }
 
     /// Returns the error that readers of the drain get, if they get one.

@@ -36,6 +36,9 @@ pub(super) struct VoterHistory {
     wiped: BTreeMap<Uuid, Replica>,
     /// An operator may have removed voters.
     pub(super) has_operator: bool,
+    /// Voters that never return, or that were restored and have not started since.
+    away: BTreeSet<usize>,
+    has_lost_majority: bool,
 }
 
 impl VoterHistory {
@@ -71,6 +74,11 @@ impl VoterHistory {
     }
 
     pub(super) fn see_change(&mut self, node: usize, change: &NodeChange<'_>, disk: &Disk) {
+        if matches!(change, NodeChange::LeftBehind | NodeChange::Restored { .. }) {
+            self.away.insert(node);
+        } else if matches!(change, NodeChange::Started) {
+            self.away.remove(&node);
+        }
         let replica = self.replicas.entry(node).or_default();
         if matches!(change, NodeChange::Wiped) {
             let old = std::mem::take(replica);
@@ -113,6 +121,24 @@ impl Ghost {
         self.has_lied(node) || self.voters == 1 && self.is_voter(node) && self.is_beyond(node)
     }
 
+    /// Returns the last quorum epoch that a node was seen in.
+    pub(crate) fn quorum_epoch(&self, node: usize) -> Epoch {
+        self.quorum
+            .replicas
+            .get(&node)
+            .map(|replica| replica.epoch)
+            .unwrap_or_default()
+    }
+
+    pub(crate) const fn lose_majority(&mut self) {
+        self.quorum.has_lost_majority = true;
+    }
+
+    /// Whether only an operator can restore the quorum.
+    pub(crate) const fn has_lost_majority(&self) -> bool {
+        self.quorum.has_lost_majority
+    }
+
     pub(crate) const fn expect_voter_removals(&mut self) {
         self.quorum.has_operator = true;
     }
@@ -148,6 +174,11 @@ impl Ghost {
 
     /// Whether every voter set that is or may come into effect keeps a majority without a node.
     pub(crate) fn has_quorum_without(&self, node: usize) -> bool {
+        self.is_quorum(|other| other != node && !self.quorum.away.contains(&other))
+    }
+
+    /// Whether some nodes are a majority of every voter set that is or may come into effect.
+    pub(crate) fn is_quorum(&self, counts: impl Fn(usize) -> bool) -> bool {
         let ahead = self
             .quorum
             .replicas
@@ -156,7 +187,7 @@ impl Ghost {
         let mut sets = ahead
             .map(|replica| replica.reported.as_ref())
             .chain([self.voter_sets(i64::MAX).next()]);
-        sets.all(|voters| self.is_majority(voters, |other| other != node, |_| false))
+        sets.all(|voters| self.is_majority(voters, &counts, |_| false))
     }
 
     /// Without a voter set, the initial voters count.

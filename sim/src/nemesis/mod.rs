@@ -23,6 +23,7 @@ mod audits;
 mod beside;
 mod cluster;
 mod compaction;
+mod disasters;
 mod flush_intervals;
 mod moves;
 mod quorum;
@@ -33,6 +34,7 @@ pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
 pub use applications::with_applications;
 pub use audits::with_audits;
 pub use cluster::cluster_swarm;
+pub use disasters::with_disasters;
 pub use transactions::with_transactions;
 
 /// Draws fault plans.

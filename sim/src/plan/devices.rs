@@ -57,6 +57,12 @@ pub enum PlannedDiskFault {
         /// For how long, milliseconds.
         for_ms: u64,
     },
+    /// Fsyncs of partition segments and of their flushed offsets succeed, but leave the data in a volatile cache. Unlike
+    /// [`Self::Lie`], this spares the metadata log, so no checker exempts the node.
+    LieAboutLogs {
+        /// For how long, milliseconds. The next fsync after that writes the cache out.
+        for_ms: u64,
+    },
 }
 
 impl PlannedDiskFault {

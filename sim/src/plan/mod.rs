@@ -192,10 +192,38 @@ pub enum Fault {
         /// Its maximum size.
         to: usize,
     },
+    /// Takes an atomic snapshot of the node's disk, including its page cache. It replaces the previous one.
+    Snapshot {
+        /// The node.
+        node: usize,
+    },
+    /// The node crashes and returns with the contents of its last [`Fault::Snapshot`].
+    ///
+    /// A voter whose whole disk is restored starts only when a majority of the voters has the metadata log without it.
+    Restore {
+        /// The node.
+        node: usize,
+        /// Restores one of the matching partition directories; `None` restores the whole disk.
+        directory: Option<Glob>,
+        /// The minimum downtime, in milliseconds.
+        down_ms: u64,
+    },
+    /// The node crashes, if it runs, and never starts again. Skipped if the other voters are no majority.
+    NeverReturn {
+        /// The node.
+        node: usize,
+    },
+    /// All nodes crash, and a majority of the voters returns with empty disks. Meant for [`Trigger::End`].
+    LoseMajority {
+        /// The first of the consecutive voters that are wiped.
+        first: usize,
+    },
 }
 
 /// The kind of [`Fault::Recreate`].
 pub(crate) const RECREATION: &str = "recreation";
+/// The kind of [`Fault::Snapshot`].
+pub(crate) const SNAPSHOT: &str = "snapshot";
 
 impl Fault {
     /// Returns the kind, as it is counted.
@@ -217,7 +245,9 @@ impl Fault {
                 PlannedDiskFault::FailWrite { .. } => "write-error",
                 PlannedDiskFault::FailRead { .. } => "read-error",
                 PlannedDiskFault::LoseWrite { .. } => "lost-write",
-                PlannedDiskFault::Lie { .. } => "lying-sync",
+                PlannedDiskFault::Lie { .. } | PlannedDiskFault::LieAboutLogs { .. } => {
+                    "lying-sync"
+                }
                 PlannedDiskFault::Stall { .. } => "disk-stall",
                 PlannedDiskFault::Full { .. } => "disk-full",
             },
@@ -245,6 +275,13 @@ impl Fault {
             Self::AtStep(..) => "transaction-step",
             Self::Audit { .. } => "audit",
             Self::Member { fault, .. } => fault.kind(),
+            Self::Snapshot { .. } => SNAPSHOT,
+            Self::Restore {
+                directory: None, ..
+            } => "disk-restored",
+            Self::Restore { .. } => "directory-restored",
+            Self::NeverReturn { .. } => "never-returns",
+            Self::LoseMajority { .. } => "majority-lost",
         }
     }
 
@@ -262,6 +299,7 @@ impl Fault {
             | Self::Member { .. }
             | Self::AtStep(..)
             | Self::Audit { .. }
+            | Self::LoseMajority { .. }
             | Self::Lull { .. } => None,
             Self::Crash { node, .. }
             | Self::PowerLoss { node, .. }
@@ -273,6 +311,9 @@ impl Fault {
             | Self::Damage { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
+            | Self::Snapshot { node }
+            | Self::Restore { node, .. }
+            | Self::NeverReturn { node }
             | Self::Link { node, .. } => Some(*node),
         }
     }

@@ -125,6 +125,9 @@ pub(crate) fn run_around(
     }
     if ready && extra.failed.is_empty() {
         audit(&mut cluster, scenario);
+        if !failed(&cluster) && cluster.inject_final_faults() {
+            cluster.run(cluster.now().plus_millis(AFTERMATH_MS), |_| false);
+        }
     }
     let report = close(scenario, (seed, release), cluster, extra, watch);
     Report { plan, ..report }
@@ -458,6 +461,8 @@ fn failed(cluster: &Cluster) -> bool {
 const LOST_MS: u64 = 10_000;
 /// How long groups have after the drain to stabilise and consume the rest.
 const GROUPS_MS: u64 = 60_000;
+/// Covers several elections, in which wiped voters could bootstrap a second cluster.
+const AFTERMATH_MS: u64 = 20_000;
 const SET_UP_MS: u64 = 60_000;
 /// How long it takes at most until everybody has heard that a replica is in sync.
 const NEWS_MS: u64 = 2_000;

@@ -53,7 +53,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
             }
             "network"
         }
-        Fault::PowerLossAll { .. } => {
+        Fault::PowerLossAll { .. } | Fault::LoseMajority { .. } => {
             entry.nodes.extend(0..names.brokers.len());
             "cluster"
         }
@@ -85,6 +85,17 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
         Fault::Pause { for_ms, .. } => lasting("process paused", for_ms),
         Fault::Starve { by_us, for_ms, .. } => {
             lasting(format!("slow CPU ({by_us}us per input)"), for_ms)
+        }
+        Fault::Snapshot { .. } => ("disk snapshot taken".to_owned(), None),
+        Fault::Restore {
+            directory: None,
+            down_ms,
+            ..
+        } => lasting("disk restored, down", down_ms),
+        Fault::Restore { down_ms, .. } => lasting("partition directory restored, down", down_ms),
+        Fault::NeverReturn { .. } => ("crash, never returns".to_owned(), None),
+        Fault::LoseMajority { .. } => {
+            ("outage; a majority of the voters is wiped".to_owned(), None)
         }
         Fault::Join { .. } => ("joins the cluster".to_owned(), None),
         Fault::Damage {
@@ -152,6 +163,9 @@ fn disk(fault: &PlannedDiskFault) -> Wording {
         PlannedDiskFault::FailRead { file, times } => failing("read", file, times),
         PlannedDiskFault::LoseWrite { file } => (format!("next write of {file} is lost"), None),
         PlannedDiskFault::Lie { for_ms } => lasting("fsync has no effect", for_ms),
+        PlannedDiskFault::LieAboutLogs { for_ms } => {
+            lasting("fsync of partition logs has no effect", for_ms)
+        }
         PlannedDiskFault::Stall {
             for_ms,
             syncs_only: true,
@@ -213,6 +227,7 @@ pub(crate) fn describe_change(change: &NodeChange<'_>) -> String {
         NodeChange::Damaged(done) => format!("{} corrupted at byte {}", done.path, done.at),
         NodeChange::Wiped => "disk replaced by an empty one".to_owned(),
         NodeChange::Lied => "the disk acknowledged an operation that it dropped".to_owned(),
+        NodeChange::Restored { .. } => "disk restored from a snapshot".to_owned(),
         NodeChange::LeftBehind => "stays faulty until the run ends".to_owned(),
     }
 }

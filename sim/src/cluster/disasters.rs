@@ -1,0 +1,176 @@
+//! Injects restores from a snapshot, nodes that never return, and the loss of a majority.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use seedlog_core::ids::Epoch;
+
+use super::{
+    Cluster,
+    inject::{Effect, millis},
+};
+use crate::{
+    checker::NodeChange,
+    disk::Disk,
+    node::QuorumProbe,
+    plan::{Glob, Trigger},
+};
+
+/// How often a restored voter checks whether it may start.
+const POLL_MS: u64 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct Disasters {
+    snapshots: BTreeMap<usize, Disk>,
+    /// Restored voters that have not started yet, each with the last quorum epoch that it has forgotten.
+    waiting: BTreeMap<usize, Epoch>,
+    /// Nodes that never start again.
+    lost: BTreeSet<usize>,
+}
+
+impl Disasters {
+    /// A snapshot from before a disk replacement would bring back a directory id that has left the cluster.
+    pub(super) fn drop_snapshot(&mut self, node: usize) {
+        self.snapshots.remove(&node);
+    }
+}
+
+impl Cluster {
+    pub(super) fn take_snapshot(&mut self, node: usize) -> Effect {
+        // A restore would bring back corruption after its exemption has ended.
+        let mut corrupted = self.jury.ghost().health.of(node).corrupted.iter();
+        if corrupted.any(|path| path.ends_with(".log")) || self.hosts[node].is_absent {
+            return Effect::None;
+        }
+        let Some(snapshot) = self.hosts[node].device.disk.snapshot(&mut self.chance) else {
+            return Effect::None;
+        };
+        self.disasters.snapshots.insert(node, snapshot);
+        Effect::Now
+    }
+
+    pub(super) fn restore(
+        &mut self,
+        node: usize,
+        directory: Option<&Glob>,
+        down_nanos: u64,
+    ) -> Effect {
+        let is_safe = directory.is_some() || self.jury.ghost().has_quorum_without(node);
+        if !is_safe
+            || self.hosts[node].is_left_behind
+            || !self.disasters.snapshots.contains_key(&node)
+        {
+            return Effect::None;
+        }
+        self.crash(node, down_nanos);
+        let before = &self.log_view(node);
+        let (disk, snapshot) = (
+            &mut self.hosts[node].device.disk,
+            &self.disasters.snapshots[&node],
+        );
+        if let Some(directory) = directory {
+            let Some(done) = disk.restore_directory(snapshot, directory, &mut self.chance) else {
+                return Effect::None;
+            };
+            self.node_changed(node, NodeChange::Damaged(&done));
+        } else {
+            disk.restore(snapshot);
+            let ghost = self.jury.ghost();
+            if ghost.is_voter(node) {
+                self.disasters
+                    .waiting
+                    .insert(node, ghost.quorum_epoch(node));
+            }
+            self.node_changed(node, NodeChange::Restored { before });
+        }
+        self.plan.lossy += 1;
+        Effect::Now
+    }
+
+    /// Whether a node that is due to start must stay down. If that is temporary, its start is scheduled again.
+    pub(super) fn is_kept_down(&mut self, node: usize) -> bool {
+        if self.disasters.lost.contains(&node) {
+            return true;
+        }
+        let forgotten = self.disasters.waiting.get(&node);
+        if forgotten.is_some_and(|epoch| !self.has_current_majority(*epoch)) {
+            self.return_after(node, millis(POLL_MS));
+            return true;
+        }
+        self.disasters.waiting.remove(&node);
+        false
+    }
+
+    /// Whether a majority of the voters has fsynced the whole log of a leader of `epoch` or later. From then on, the votes and
+    /// entries that a restored voter has forgotten decide nothing.
+    fn has_current_majority(&self, epoch: Epoch) -> bool {
+        let ghost = self.jury.ghost();
+        let probes: Vec<_> = (0..self.hosts.len())
+            .map(|node| self.probe_of(node))
+            .collect();
+        probes.iter().enumerate().any(|(leader, probe)| {
+            let Some(probe) = probe else { return false };
+            let QuorumProbe {
+                epoch: current,
+                log_end,
+                ..
+            } = probe.quorum;
+            let follows = |node: usize| {
+                probes[node].as_ref().is_some_and(|probe| {
+                    let quorum = probe.quorum;
+                    quorum.epoch == current
+                        && quorum.leader.and_then(|id| ghost.node(id)) == Some(leader)
+                        && quorum.flushed >= log_end
+                })
+            };
+            current >= epoch
+                && probe.committed_metadata == log_end
+                && follows(leader)
+                && ghost.is_quorum(follows)
+        })
+    }
+
+    pub(super) fn never_return(&mut self, node: usize) -> Effect {
+        if self.hosts[node].is_left_behind || !self.jury.ghost().has_quorum_without(node) {
+            return Effect::None;
+        }
+        self.crash(node, 0);
+        self.disasters.lost.insert(node);
+        self.hosts[node].is_left_behind = true;
+        self.node_changed(node, NodeChange::LeftBehind);
+        Effect::Now
+    }
+
+    pub(super) fn lose_majority(&mut self, first: usize) -> Effect {
+        let ghost = self.jury.ghost();
+        let voters: Vec<usize> = (0..self.hosts.len())
+            .filter(|node| ghost.is_voter(*node))
+            .collect();
+        let majority = ghost.majority();
+        if majority == voters.len() {
+            return Effect::None;
+        }
+        self.jury.ghost_mut().lose_majority();
+        for node in 0..self.hosts.len() {
+            let down_ms = self.chance.magnitude(1..=5_000);
+            self.crash(node, millis(down_ms));
+        }
+        for node in voters
+            .iter()
+            .cycle()
+            .skip(first % voters.len())
+            .take(majority)
+        {
+            self.replace_disk(*node);
+        }
+        Effect::Now
+    }
+
+    /// Injects the faults that wait for [`Trigger::End`]; returns whether there are any.
+    pub(crate) fn inject_final_faults(&mut self) -> bool {
+        let faults = self.plan.waiting_for(&Trigger::End);
+        for index in &faults {
+            self.fire(*index);
+        }
+        !faults.is_empty()
+    }
+}
