@@ -134,6 +134,8 @@ planted! {
     B131 "offline-replica-eligible" "An offline replica stays among the eligible leader replicas.",
     B132 "reset-alone-fences" "A node is declared dead after a connection reset, without a refused reconnect.",
     B135 "session-skips-acls" "An incremental fetch reads the partitions of its session without checking ACLs.",
+    B150 "election-awaits-dead-replica" "After an outage, a partition stays leaderless until every former ISR member is back.",
+    B151 "last-leader-wins" "After an outage, the last leader is elected without comparing logs, and its followers erase what it lacks.",
 }
 
 /// The bugs switched on in one broker.

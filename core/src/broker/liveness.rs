@@ -15,7 +15,7 @@ use crate::{
     peer::{DetectorOutput, FailureDetector, Target},
     planted::Planted,
     raft::Suspicion,
-    time::Instant,
+    time::{Instant, Now},
 };
 
 /// A new controller ignores older verdicts: had they been right, its predecessor would have fenced the broker.
@@ -66,6 +66,9 @@ impl Broker {
                     busy = true;
                 }
             }
+            for (node, epoch) in liveness.detector.absent() {
+                busy |= on_absent(cluster, now, node, epoch);
+            }
         }
         if let Some(suspicion) = liveness
             .suspicion
@@ -93,6 +96,11 @@ impl Broker {
                     self.on_evidence(node, epoch, Evidence::Reset)
                 }
                 DetectorOutput::Dead(node, epoch) => self.on_evidence(node, epoch, Evidence::Dead),
+                DetectorOutput::Absent(node, epoch) => {
+                    if let Some(cluster) = self.cluster.as_deref_mut() {
+                        on_absent(cluster, now, node, epoch);
+                    }
+                }
             }
         }
         busy
@@ -114,6 +122,16 @@ impl Broker {
             self.tell(Event::NodeDown { node });
         }
     }
+}
+
+/// Spares the first controller after an outage the session timeout of a voter that stays down. A firewall may hide a mere
+/// broker from the controller, but not a voter. Returns whether the node is one.
+fn on_absent(cluster: &mut Cluster, now: Now, node: NodeId, broker_epoch: Option<i64>) -> bool {
+    let epoch = broker_epoch.filter(|_| cluster.raft().voters().get(node).is_some());
+    if let Some(epoch) = epoch {
+        cluster.on_broker_failure(now, node, epoch, Evidence::Absent);
+    }
+    epoch.is_some()
 }
 
 fn targets(config: &BrokerConfig, cluster: &Cluster) -> BTreeMap<NodeId, Target> {

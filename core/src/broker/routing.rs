@@ -124,6 +124,9 @@ impl Broker {
     }
 
     pub(super) fn settle_repairs(&mut self) -> bool {
+        if let Some(cluster) = &self.cluster {
+            self.replicas.on_quorum_epoch(cluster.raft().epoch());
+        }
         if !self.replicas.has_repair_work()
             || !matches!(self.stage, Stage::Registered | Stage::Running)
         {

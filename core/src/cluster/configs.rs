@@ -2,9 +2,8 @@
 
 use super::Cluster;
 use crate::{
-    config::Layers,
+    config::{Layers, LogConfig},
     controller::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
-    replication::TopicSettings,
 };
 
 impl Cluster {
@@ -12,8 +11,8 @@ impl Cluster {
         self.image().layers(&self.fixed, self.node_id)
     }
 
-    /// Returns a topic's settings, from its own overrides and every layer below.
-    pub(crate) fn topic_settings(&self, topic: &str) -> TopicSettings {
+    /// Returns a topic's config, from its own overrides and every layer below.
+    pub(crate) fn topic_config(&self, topic: &str) -> LogConfig {
         let image = self.image();
         let layers = self.layers();
         // Committed overrides were checked before they were appended; a release that knows less falls back.
@@ -24,6 +23,6 @@ impl Cluster {
         if matches!(topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;
         }
-        TopicSettings::from(&config)
+        config
     }
 }

@@ -114,6 +114,8 @@ pub(crate) enum Capability {
     TransactionsV2,
     /// Offset gaps, segment swaps and the cleaner checkpoint.
     Compaction,
+    /// Log reports, a last known ELR that lists all former ISR members, and the epochs of unclean elections.
+    LogComparison,
 }
 
 impl Capability {
@@ -129,6 +131,7 @@ impl Capability {
             Self::Transactions => ("transactions", METADATA_VERSION, 2),
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
             Self::Compaction => ("compacted logs", METADATA_VERSION, 2),
+            Self::LogComparison => ("elections by log comparison", METADATA_VERSION, 4),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

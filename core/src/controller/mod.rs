@@ -13,6 +13,7 @@ mod batch_size;
 pub mod decide;
 pub(crate) mod features;
 pub mod image;
+mod log_report;
 mod machine;
 pub mod messages;
 mod placement_request;
@@ -25,6 +26,7 @@ mod voter_request;
 pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
     features::Capability,
+    log_report::LogReport,
     placement_request::PlacementRequest,
     voter_request::VoterRequest,
 };

@@ -15,6 +15,8 @@ pub(crate) enum Evidence {
     Reset,
     /// It also refused the next one.
     Dead,
+    /// It is a voter, and has refused every connection from this process.
+    Absent,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -24,6 +26,7 @@ struct Session {
     expires: Instant,
     /// Whether this controller got a heartbeat, and saw no reset since.
     is_confirmed: bool,
+    is_inherited: bool,
     /// The last record that the broker said it has read.
     metadata_offset: Offset,
     /// The last record of its controlled shutdown, once its partitions are moved.
@@ -42,7 +45,9 @@ impl Sessions {
         let mut sessions = Self::default();
         for broker in image.brokers().values().filter(|broker| !broker.fenced) {
             sessions.touch(broker.id, broker.epoch, expires, -1);
-            sessions.doubt(broker.id);
+        }
+        for session in sessions.by_broker.values_mut() {
+            (session.is_confirmed, session.is_inherited) = (false, true);
         }
         sessions
     }
@@ -63,6 +68,7 @@ impl Sessions {
             epoch,
             expires,
             is_confirmed: true,
+            is_inherited: false,
             metadata_offset,
             shutdown_offset,
         };
@@ -87,6 +93,13 @@ impl Sessions {
         self.by_broker
             .get(&broker)
             .is_some_and(|session| session.is_confirmed)
+    }
+
+    /// Returns whether the session was inherited from an earlier controller, with no heartbeat since.
+    pub(super) fn is_inherited(&self, broker: NodeId) -> bool {
+        self.by_broker
+            .get(&broker)
+            .is_some_and(|session| session.is_inherited)
     }
 
     /// Forgets a broker.

@@ -142,6 +142,41 @@ pub enum Event {
         /// The new name of its directory.
         directory: FilePath,
     },
+    /// A leader was elected by comparing logs, because no ISR or ELR member could lead.
+    LeaderElectedByLogs {
+        /// The partition.
+        partition: TopicPartition,
+        /// The replica with the best log.
+        leader: NodeId,
+        /// Its epoch.
+        epoch: Epoch,
+    },
+    /// A follower keeps committed records that its leader lacks, and stays out of the ISR.
+    TruncationRejected {
+        /// The partition.
+        partition: TopicPartition,
+        /// The leader.
+        leader: NodeId,
+        /// Its epoch.
+        epoch: Epoch,
+        /// The first offset that the leader lacks.
+        to: Offset,
+        /// The follower's high watermark.
+        high_watermark: Offset,
+    },
+    /// A follower copied records that may have been acknowledged before truncating them, or failed to.
+    TruncatedTailSetAside {
+        /// The partition.
+        partition: TopicPartition,
+        /// The copy.
+        file: FilePath,
+        /// Its first offset.
+        from: Offset,
+        /// One past its last offset.
+        end: Offset,
+        /// Why the copy failed. The log then stays whole, and the follower retries.
+        fault: Option<StorageFault>,
+    },
     /// Another node closed its connection and refused the next one.
     NodeDown {
         /// That node.

@@ -289,6 +289,11 @@ impl Log {
         &self.partition
     }
 
+    /// Returns the owner of the log's file operations.
+    pub(crate) const fn owner(&self) -> Owner {
+        self.owner
+    }
+
     /// Returns the partition's folder.
     #[must_use]
     pub const fn dir(&self) -> &FilePath {

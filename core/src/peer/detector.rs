@@ -2,7 +2,7 @@
 //!
 //! The detector keeps one idle connection to each watched node. The kernel closes it when that process dies, and refuses the
 //! next one. Neither is evidence alone: live nodes close connections, and a firewall may refuse all of them. Silence is never
-//! evidence.
+//! evidence. A node that only ever refused is reported as absent, which matters after an outage of all nodes.
 //!
 //! | state | connected | closed | deadline |
 //! | --- | --- | --- | --- |
@@ -49,6 +49,8 @@ pub(crate) enum DetectorOutput {
     Reset(NodeId, Option<i64>),
     /// It also refused the next one.
     Dead(NodeId, Option<i64>),
+    /// It refused a connection, and has never accepted one.
+    Absent(NodeId, Option<i64>),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,6 +68,8 @@ struct Watch {
     since: Instant,
     until: Instant,
     was_reset: bool,
+    /// `None` until a connection is accepted or refused.
+    is_absent: Option<bool>,
     failures: u32,
     /// False while the watch remains only for its hold-down.
     is_wanted: bool,
@@ -127,6 +131,7 @@ impl FailureDetector {
                 since: now,
                 until: now,
                 was_reset: false,
+                is_absent: None,
                 failures: 0,
                 is_wanted: true,
             });
@@ -141,6 +146,7 @@ impl FailureDetector {
             .find(|watch| watch.connection() == Some(connection))
         {
             watch.was_reset = false;
+            watch.is_absent = Some(false);
             watch.enter(now, State::Connected(connection), RENEW_MS);
             self.advance(now);
         }
@@ -166,6 +172,10 @@ impl FailureDetector {
             watch.enter(now, State::Dead, HOLD_DOWN_MS);
             self.outputs.push_back(DetectorOutput::Dead(*node, epoch));
         } else {
+            if watch.is_absent.is_none() {
+                watch.is_absent = Some(true);
+                self.outputs.push_back(DetectorOutput::Absent(*node, epoch));
+            }
             watch.back_off(now);
         }
         self.advance(now);
@@ -198,6 +208,14 @@ impl FailureDetector {
             .iter()
             .filter(|(_, watch)| matches!(watch.state, State::Dead));
         dead.map(|(node, watch)| (*node, watch.target.broker_epoch, watch.since))
+    }
+
+    /// Lists the nodes that have refused every connection, with their broker epoch.
+    pub(crate) fn absent(&self) -> impl Iterator<Item = (NodeId, Option<i64>)> {
+        let watches = self.watches.iter();
+        watches
+            .filter(|(_, watch)| watch.is_absent == Some(true))
+            .map(|(node, watch)| (*node, watch.target.broker_epoch))
     }
 
     pub(crate) const fn deadline(&self) -> Option<Instant> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Env, Provenance, ReplicaManager, random_id};
 use crate::{
+    controller::Capability,
     controller::image::{
         Change, ConfigResource, MetadataImage, NO_LEADER, PartitionImage, ResourceKind,
     },
@@ -12,7 +13,8 @@ use crate::{
     log::folder_name,
     planted::Planted,
     replication::{
-        Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition, ReplicationConfig, SlotId,
+        Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition,
+        ReplicationConfig, SlotId, TopicSettings,
     },
     storage::FilePath,
 };
@@ -85,7 +87,16 @@ impl ReplicaManager {
                 topic_id,
                 partition_id,
             } => {
-                emit(env, topic_id, partition_id, elected_uncleanly);
+                let recovery = env
+                    .cluster()
+                    .image()
+                    .leader_recovery((topic_id, partition_id));
+                let event = if recovery.epoch > recovery.unclean_epoch {
+                    elected_by_logs
+                } else {
+                    elected_uncleanly
+                };
+                emit(env, topic_id, partition_id, event);
                 emit(env, topic_id, partition_id, partition_changed);
                 self.reassign(env, topic_id, partition_id);
             }
@@ -98,7 +109,11 @@ impl ReplicaManager {
                     self.reassign(env, topic_id, partition_id);
                 }
             }
-            Change::FeatureLevel(_) => self.repairs.review_offline(),
+            Change::FeatureLevel(_) => {
+                for (topic_id, partition_id) in all_partitions(env.cluster().image()) {
+                    self.reassign(env, topic_id, partition_id);
+                }
+            }
             Change::None | Change::ClusterId | Change::Voters | Change::TopicCreated(_) => {}
         }
     }
@@ -132,8 +147,9 @@ impl ReplicaManager {
         // `shared_name` is set when the directory may exist from an earlier run.
         let needs_recovery = hint.shared_name && !hint.clean;
         let is_missing = hint.shared_name && !self.logs.was_found(&name);
+        let config = cluster.topic_config(name.topic.as_str());
         let new = NewPartition {
-            settings: Arc::new(cluster.topic_settings(name.topic.as_str())),
+            settings: Arc::new(TopicSettings::from(&config)),
             name,
             topic_id,
             root: self.logs.root().clone(),
@@ -144,9 +160,13 @@ impl ReplicaManager {
         let Some(slot) = self.partitions.add(new) else {
             return;
         };
+        let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
+            partition.set_elections(elections);
+            partition.allow_unclean_election(config.unclean_leader_election_enable);
         });
+        self.note_flush_policy(env, slot);
         self.repairs.review(slot);
         if !is_assigned {
             self.remove_replica(env, slot, "delete");
@@ -183,6 +203,7 @@ impl ReplicaManager {
             self.forget(slot);
         }
         self.partitions.delete_topic(&mut env.io, topic);
+        self.logs.unflushed_topics().note(topic_id, true);
         self.logs.on_topic_deleted(topic_id, names);
     }
 
@@ -197,12 +218,15 @@ impl ReplicaManager {
             return;
         }
         let assignment = assignment(partition, self.node_id);
+        let elections = elections(env.cluster().image(), (topic_id, partition_id), partition);
         let leads = self
             .partitions
             .with(&mut env.io, slot, |partition, log, effects| {
+                partition.set_elections(elections);
                 partition.assign(log, assignment, effects);
                 partition.leadership().is_some()
             });
+        self.note_flush_policy(env, slot);
         self.repairs.review(slot);
         if leads == Some(false) {
             self.isr_proposals.withdraw(slot);
@@ -225,11 +249,25 @@ impl ReplicaManager {
             self.partitions.iter().map(named).collect()
         };
         for (slot, topic) in affected {
-            let settings = Arc::new(env.cluster().topic_settings(topic.as_str()));
+            let config = env.cluster().topic_config(topic.as_str());
+            let settings = Arc::new(TopicSettings::from(&config));
             self.partitions
                 .with(&mut env.io, slot, |partition, _, effects| {
                     partition.set_settings(settings, effects);
+                    partition.allow_unclean_election(config.unclean_leader_election_enable);
                 });
+            self.note_flush_policy(env, slot);
+        }
+    }
+
+    /// Only a log comparison needs the history of the flush policy, and only replicated partitions have one.
+    fn note_flush_policy(&mut self, env: &Env<'_>, slot: SlotId) {
+        if let Some(partition) = self.partitions.get(slot)
+            && partition.assignment().replicas.len() > 1
+            && env.cluster().image().supports(Capability::LogComparison)
+        {
+            let unflushed = self.logs.unflushed_topics();
+            unflushed.note(partition.topic_id(), partition.is_durable());
         }
     }
 
@@ -292,6 +330,33 @@ fn elected_uncleanly(name: TopicPartition, topic_id: Uuid, partition: &Partition
         leader: partition.leader,
         epoch: partition.leader_epoch,
         is_only_replica: partition.replicas.len() == 1,
+    }
+}
+
+fn elected_by_logs(name: TopicPartition, topic_id: Uuid, partition: &PartitionImage) -> Event {
+    if partition.replicas.len() == 1 {
+        // No logs were compared.
+        return elected_uncleanly(name, topic_id, partition);
+    }
+    Event::LeaderElectedByLogs {
+        partition: name,
+        leader: partition.leader,
+        epoch: partition.leader_epoch,
+    }
+}
+
+fn elections(image: &MetadataImage, key: (Uuid, i32), partition: &PartitionImage) -> Elections {
+    let recovery = image.leader_recovery(key);
+    // Below level 4 an unclean election shows only until the leader's first ISR change.
+    let recovering = partition
+        .leader_recovering
+        .then_some(partition.leader_epoch);
+    Elections {
+        recovery_epoch: recovering.max(Some(recovery.epoch)),
+        unclean_epoch: image
+            .supports(Capability::LogComparison)
+            .then_some(recovery.unclean_epoch),
+        is_isr_unconfirmed: !partition.last_known_elr.is_empty(),
     }
 }
 

@@ -5,12 +5,15 @@
 //!
 //! Without a leader nothing is set aside, since the log may be the last replica. If it opens after a restart, the broker
 //! withdraws the report. Each step follows from the log's state and the metadata, so a crash needs no record of its own.
+//!
+//! The same request carries the logs of leaderless partitions, which the controller compares to elect a leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Env, ReplicaManager};
 use crate::{
     controller::{
+        LogReport,
         features::Capability,
         image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, offline_marker},
     },
@@ -27,6 +30,8 @@ use crate::{
 
 const REPORT_PARTITIONS_MAX: usize = 1_000;
 const RETRY_MS: u64 = 500;
+/// The pause before a log that is still being written or truncated is looked at again.
+const UNSETTLED_MS: u64 = 20;
 /// Per partition and process: a disk that keeps corrupting data must not fill up with replicas that were set aside.
 const REPAIRS_MAX: u8 = 3;
 
@@ -36,6 +41,11 @@ pub(super) struct Repairs {
     due: BTreeSet<SlotId>,
     /// The last leader epoch in which each offline log can have fetched.
     offline_in: BTreeMap<SlotId, Epoch>,
+    /// Leaderless replicas whose logs were reported in `quorum_epoch`.
+    reported_logs: BTreeSet<SlotId>,
+    quorum_epoch: Epoch,
+    unsettled: Vec<SlotId>,
+    unsettled_until: Option<Instant>,
     in_flight: Vec<SlotId>,
     retry_at: Option<Instant>,
     counts: BTreeMap<(Uuid, i32), u8>,
@@ -46,33 +56,41 @@ impl Repairs {
         self.due.insert(slot);
     }
 
-    pub(super) fn review_offline(&mut self) {
-        self.due.extend(self.offline_in.keys());
-    }
-
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.due.remove(&slot);
         self.offline_in.remove(&slot);
+        self.reported_logs.remove(&slot);
     }
 
-    pub(super) const fn deadline(&self) -> Option<Instant> {
-        self.retry_at
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.retry_at.into_iter().chain(self.unsettled_until).min()
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.retry_at.take_if(|at| *at <= now);
+        if self.unsettled_until.take_if(|at| *at <= now).is_some() {
+            self.due.extend(self.unsettled.drain(..));
+        }
     }
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 enum Step {
     /// Assign the replica to this directory.
-    Report(Uuid),
+    Report(Uuid, Option<LogReport>),
     Open,
     SetAside,
 }
 
 impl ReplicaManager {
+    /// Repeats the log reports for a new controller.
+    pub(crate) fn on_quorum_epoch(&mut self, epoch: Epoch) {
+        let repairs = &mut self.repairs;
+        if std::mem::replace(&mut repairs.quorum_epoch, epoch) != epoch {
+            repairs.due.append(&mut repairs.reported_logs);
+        }
+    }
+
     pub(crate) fn has_repair_work(&self) -> bool {
         let repairs = &self.repairs;
         !repairs.due.is_empty() && repairs.in_flight.is_empty() && repairs.retry_at.is_none()
@@ -84,6 +102,7 @@ impl ReplicaManager {
         while self.repairs.in_flight.len() < REPORT_PARTITIONS_MAX
             && let Some(slot) = self.repairs.due.pop_first()
         {
+            self.repairs.reported_logs.remove(&slot);
             let Some(partition) = self.partitions.get(slot) else {
                 continue;
             };
@@ -97,13 +116,16 @@ impl ReplicaManager {
                 .topic_by_id(topic_id)
                 .and_then(|topic| topic.partition(index));
             match committed.and_then(|committed| self.next_step(env, slot, committed)) {
-                Some(Step::Report(directory)) => {
+                Some(Step::Report(directory, log)) => {
                     let partitions = report
                         .entry(directory)
                         .or_default()
                         .entry(topic_id)
                         .or_default();
-                    partitions.push(PartitionData::default().with_partition_index(index));
+                    partitions.push(PartitionData {
+                        partition_index: index,
+                        _unknown_tagged_fields: log.iter().map(LogReport::to_field).collect(),
+                    });
                     self.repairs.in_flight.push(slot);
                 }
                 Some(Step::Open) => self.logs.open_later(slot),
@@ -149,9 +171,10 @@ impl ReplicaManager {
         let has_leader = committed.leader != NO_LEADER;
         let reason = match self.partitions.get(slot)?.state() {
             PartitionState::Offline(reason) => reason,
-            _ if !is_reported || has_leader => return None,
+            _ if has_leader => return None,
+            _ if !is_reported => return self.next_log_step(env, slot, committed),
             PartitionState::Closed => return Some(Step::Open),
-            PartitionState::Open => return Some(Step::Report(cluster.directory())),
+            PartitionState::Open => return Some(Step::Report(cluster.directory(), None)),
             PartitionState::Opening | PartitionState::Deleted => return None,
         };
         let offline_in = *self
@@ -163,11 +186,41 @@ impl ReplicaManager {
             return None;
         }
         if !is_reported || (has_leader && committed.leader_epoch == offline_in) {
-            return Some(Step::Report(LOST_DIRECTORY));
+            return Some(Step::Report(LOST_DIRECTORY, None));
         }
         // After an I/O error the records are probably intact, and a new log would hit the same error.
         let is_corrupt = !matches!(reason, OfflineReason::Fault(_));
         (is_corrupt && (has_leader || env.io.planted.has(Planted::B130))).then_some(Step::SetAside)
+    }
+
+    /// Returns the next step towards reporting the log of a leaderless partition.
+    fn next_log_step(
+        &mut self,
+        env: &Env<'_>,
+        slot: SlotId,
+        committed: &PartitionImage,
+    ) -> Option<Step> {
+        // A sole replica or an ELR member is elected without a report, so its log need not open.
+        if committed.replicas.len() == 1
+            || committed.elr.contains(&self.node_id)
+            || !env.cluster().image().supports(Capability::LogComparison)
+        {
+            return None;
+        }
+        let partition = self.partitions.get(slot)?;
+        if partition.state() != PartitionState::Open {
+            return (partition.state() == PartitionState::Closed).then_some(Step::Open);
+        }
+        let unflushed = self.logs.unflushed_topics();
+        let Some(mut report) = partition.log_report().filter(|_| unflushed.is_loaded()) else {
+            self.repairs.unsettled.push(slot);
+            let retry_at = env.io.now.instant.plus_millis(UNSETTLED_MS);
+            self.repairs.unsettled_until.get_or_insert(retry_at);
+            return None;
+        };
+        report.is_durable &= !unflushed.contains(partition.topic_id());
+        self.repairs.reported_logs.insert(slot);
+        Some(Step::Report(env.cluster().directory(), Some(report)))
     }
 
     fn set_aside(&mut self, env: &mut Env<'_>, slot: SlotId) {

@@ -5,6 +5,7 @@
 //! | fetching | records from its end on, once all below is counted | lowering, by a diverging answer; leader's end, by OFFSET_OUT_OF_RANGE |
 //! | leader's end | ListOffsets latest | lowering, if the leader has less; leader's start |
 //! | leader's start | ListOffsets earliest | lowering, if the leader begins past our end; fetching |
+//! | copying the tail | nothing, until records that may have been acknowledged are set aside | lowering; fetching, if the copy fails |
 //! | lowering | nothing, until the recovery point on disk promises nothing past the cut | truncating |
 //! | truncating | nothing, until the log says that it is done | fetching |
 
@@ -132,6 +133,7 @@ pub(super) enum Stage {
     Fetching,
     LeaderEnd,
     LeaderStart,
+    CopyingTail,
     Lowering(Cut),
     Truncating,
 }
@@ -152,6 +154,8 @@ pub(super) struct Following {
     pub(super) is_trusted: bool,
     /// The next pause if the leader does not know of this epoch yet.
     pub(super) early_pause_ms: u64,
+    /// Whether a truncation of committed records was rejected and reported in this epoch.
+    pub(super) has_rejected_cut: bool,
     told: Option<Readiness>,
 }
 
@@ -166,6 +170,7 @@ impl Following {
             restart: Vec::new(),
             is_trusted: false,
             early_pause_ms: 10,
+            has_rejected_cut: false,
             told: None,
         }
     }
@@ -199,6 +204,7 @@ impl Following {
                     high_watermark,
                 })
             }
+            Stage::CopyingTail => Readiness::Later,
             Stage::Fetching | Stage::Lowering(_) | Stage::Truncating => Readiness::Soon,
         }
     }
@@ -224,7 +230,11 @@ impl Following {
     pub(super) const fn cut(&self) -> Option<Cut> {
         match self.stage {
             Stage::Lowering(cut) => Some(cut),
-            Stage::Fetching | Stage::LeaderEnd | Stage::LeaderStart | Stage::Truncating => None,
+            Stage::Fetching
+            | Stage::LeaderEnd
+            | Stage::LeaderStart
+            | Stage::CopyingTail
+            | Stage::Truncating => None,
         }
     }
 

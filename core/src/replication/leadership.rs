@@ -284,6 +284,16 @@ impl Leadership {
         Some(self.proposal(id, &isr))
     }
 
+    /// Proposes the present ISR, to confirm that the controller's removals have reached a live leader. Below the min ISR
+    /// nothing is committed, so the next expansion does that.
+    pub(super) fn maybe_confirm(&mut self, view: &LeaderView) -> Option<IsrProposal> {
+        if self.isr.is_in_flight() || !self.has_min_isr(view.min_insync_replicas) {
+            return None;
+        }
+        let (id, isr) = self.isr.shrink(self.epoch, Vec::new());
+        Some(self.proposal(id, &isr))
+    }
+
     /// Proposes to remove members that have lagged for too long.
     pub(super) fn maybe_shrink(&mut self, view: &LeaderView) -> Option<IsrProposal> {
         if !self.isr.may_propose(view.now) {

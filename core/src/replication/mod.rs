@@ -55,6 +55,7 @@ pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
+pub(crate) use partition::Elections;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRefusal, FlushRule, Partition, PartitionDuty, PartitionState,
 };

@@ -286,6 +286,44 @@ pub fn log(event: &Event) {
             %partition, %directory,
             "set an offline replica aside to fetch it again; remove the directory once the replica is in the ISR"
         ),
+        Event::LeaderElectedByLogs {
+            partition,
+            leader,
+            epoch,
+        } => tracing::info!(
+            %partition, %leader, %epoch,
+            "elected the replica with the best log: no ISR or ELR member could lead"
+        ),
+        Event::TruncationRejected {
+            partition,
+            leader,
+            epoch,
+            to,
+            high_watermark,
+        } => tracing::error!(
+            %partition, %leader, %epoch, to, high_watermark,
+            "not truncating committed records that the leader lacks; this replica stays out of the ISR. \
+             To give them up, set unclean.leader.election.enable=true on the topic"
+        ),
+        Event::TruncatedTailSetAside {
+            partition,
+            file,
+            from,
+            end,
+            fault: None,
+        } => tracing::warn!(
+            %partition, %file, from, end,
+            "copied records that the new leader lacks before truncating them; they may have been acknowledged"
+        ),
+        Event::TruncatedTailSetAside {
+            partition,
+            file,
+            fault: Some(fault),
+            ..
+        } => tracing::warn!(
+            %partition, %file, %fault,
+            "cannot copy records before truncating them; this replica stays out of the ISR and retries"
+        ),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {
             partition,

@@ -184,7 +184,8 @@ impl<'image> Alteration<'image> {
         let proposal = Proposal {
             isr: self.isr.clone(),
             leader_recovering: self.leader_recovering,
-            ..Proposal::new(partition, rules, &may_lead)
+            is_from_leader: true,
+            ..Proposal::new((self.image, self.context), partition, rules, &may_lead)
         };
         let moved = moved_directories(self.image, partition, &self.isr);
         let change = proposal.decide(topic_id, self.partition_id);

@@ -6,6 +6,7 @@ use super::{
     ApiError, Decision, DecisionContext, EXCESSIVELY_LARGE, MESSAGES_PER_ANSWER_MAX,
     RECORDS_PER_REQUEST_MAX,
     election::{Election, Proposal},
+    log_election::LogReports,
     partitions::moved_directories,
     topic_rules::{RuleReader, may_lead},
 };
@@ -29,6 +30,16 @@ pub fn elect_leaders(
     context: &DecisionContext<'_>,
     request: &ElectLeadersRequestData,
 ) -> Decision<ElectLeadersResponseData> {
+    elect_leaders_by(image, context, None, request)
+}
+
+/// Like [`elect_leaders`], but an unclean election picks the best reported log, and fails until all live replicas have reported.
+pub(in crate::controller) fn elect_leaders_by(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    reports: Option<&LogReports>,
+    request: &ElectLeadersRequestData,
+) -> Decision<ElectLeadersResponseData> {
     let election = match request.election_type {
         0 => Election::Preferred,
         1 => Election::Unclean,
@@ -40,6 +51,7 @@ pub fn elect_leaders(
     let mut electing = Electing {
         image,
         context,
+        reports,
         election,
         rules: RuleReader::new(image, context),
         records: Vec::new(),
@@ -78,6 +90,7 @@ pub fn elect_leaders(
 struct Electing<'image> {
     image: &'image MetadataImage,
     context: &'image DecisionContext<'image>,
+    reports: Option<&'image LogReports>,
     election: Election,
     rules: RuleReader<'image>,
     records: Vec<Record>,
@@ -134,7 +147,13 @@ impl Electing<'_> {
         let proposal = Proposal {
             election: self.election,
             last_resort: self.last_resort(partition),
-            ..Proposal::new(partition, self.rules.of(topic), &may_lead)
+            reports: self.reports,
+            ..Proposal::new(
+                (self.image, self.context),
+                partition,
+                self.rules.of(topic),
+                &may_lead,
+            )
         };
         let mut change = proposal
             .decide(topic.id(), partition_id)

@@ -1,20 +1,30 @@
-//! How one partition changes: its in-sync set, its eligible leaders and its leader, together (KIP-966).
+//! Changes a partition's ISR, ELR and leader together (KIP-966).
 //!
-//! | proposed in-sync set | eligible leaders | leader |
+//! | proposed ISR | ELR | leader |
 //! | --- | --- | --- |
-//! | as large as min ISR | nobody | the present one while it is in sync and fit, else the first fit in-sync replica |
-//! | smaller | those of before and whoever left the in-sync set, without who restarted uncleanly | as above |
-//! | empty | as above | an eligible replica, which then is the in-sync set; else the last leader, if nobody is eligible; else, where that is allowed, any fit replica; else the last resort; else none |
+//! | at least min ISR | empty | the present one while it is in the ISR and fit, else the first fit ISR member |
+//! | smaller | its members and those that left the ISR, except after an unclean restart | as above |
+//! | empty | as above | an ELR member, which becomes the ISR; else the winner of a [log comparison](super::log_election); else none |
 //!
-//! From the last leader on, whoever leads may have lost records: it is marked as recovering, and replaying the change says so.
+//! A replica that leaves both sets joins the last known ELR. It stays there until the leader confirms an ISR without it, and
+//! the leader commits nothing before that. An ISR that shrinks onto a dead leader therefore strands no intact replica.
+//!
+//! Below feature level 4 no logs are compared: the last leader is elected once the ELR is empty.
 
-use super::topic_rules::TopicRules;
+use super::{
+    DecisionContext,
+    log_election::{self, Comparison, LogReports, has_log},
+    partitions::moved_directories,
+    topic_rules::TopicRules,
+};
 use crate::{
     controller::{
-        image::{NO_LEADER, PartitionImage},
+        Capability,
+        image::{MetadataImage, NO_LEADER, PartitionImage},
         records::PartitionChangeV1,
     },
     ids::{NodeId, Uuid},
+    planted::{Planted, PlantedSet},
 };
 
 /// Who may be elected.
@@ -28,8 +38,25 @@ pub(super) enum Election {
     Unclean,
 }
 
-/// A change of one partition that somebody has in mind.
+/// Why a replica leads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Grounds {
+    /// It is in the ISR or the ELR.
+    Eligible,
+    /// It has the best log, and enough replicas have reported.
+    BestLog,
+    /// It may lack committed records.
+    Unclean,
+}
+
+/// A proposed change of one partition.
 pub(super) struct Proposal<'image> {
+    pub(super) image: &'image MetadataImage,
+    pub(super) planted: PlantedSet,
+    /// The reported logs, if the caller has them.
+    pub(super) reports: Option<&'image LogReports>,
+    /// Whether the leader proposes this ISR, which shows that it is alive.
+    pub(super) is_from_leader: bool,
     /// What the partition is.
     pub(super) partition: &'image PartitionImage,
     /// What its in-sync set shall be.
@@ -52,6 +79,7 @@ impl<'image> Proposal<'image> {
     /// Proposes to look at the leader anew; members that cannot lead leave the in-sync set, all at once, so that a set
     /// of which nobody is left is an eligible one as a whole.
     pub(super) fn new(
+        (image, context): (&'image MetadataImage, &DecisionContext<'_>),
         partition: &'image PartitionImage,
         rules: TopicRules,
         may_lead: &'image dyn Fn(NodeId) -> bool,
@@ -62,6 +90,10 @@ impl<'image> Proposal<'image> {
             Election::Online
         };
         Self {
+            image,
+            planted: context.planted,
+            reports: None,
+            is_from_leader: false,
             partition,
             isr: partition
                 .isr
@@ -90,17 +122,15 @@ impl<'image> Proposal<'image> {
         let mut change = PartitionChangeV1::none(topic_id, partition_id);
         let mut isr = self.isr.clone();
         let mut elr = self.eligible();
-        let (leader, unclean) = self.elect(&elr);
+        let (leader, grounds) = self.elect(&elr, (topic_id, partition_id));
         let mut recovering = self.leader_recovering;
         if leader != partition.leader {
             change.leader = Some(leader);
-            if unclean {
+            if grounds != Grounds::Eligible || elr.contains(&leader) {
                 isr = vec![leader];
-                elr.clear();
-                recovering = true;
-            } else if elr.contains(&leader) {
-                isr = vec![leader];
-                elr.retain(|id| *id != leader);
+                elr.retain(|id| *id != leader && grounds != Grounds::Unclean);
+                recovering |= grounds == Grounds::Unclean;
+                change.directories = moved_directories(self.image, partition, &isr);
             }
         }
         // A leader elected alone may be enough for the min ISR, if that was lowered while there was no leader: from
@@ -108,18 +138,47 @@ impl<'image> Proposal<'image> {
         if isr.len() >= self.min_isr {
             elr.clear();
         }
+        let last_known = self.last_known_elr((leader, grounds), &isr, &elr);
+        change.last_known_elr = (last_known != partition.last_known_elr).then_some(last_known);
         change.isr = (isr != partition.isr).then_some(isr);
         change.elr = (elr != partition.elr).then_some(elr);
-        change.leader_recovering =
-            (recovering != partition.leader_recovering).then_some(recovering);
-        change.last_known_elr = match change.leader {
-            Some(NO_LEADER) if partition.last_known_elr.is_empty() => Some(vec![partition.leader]),
-            Some(leader) if leader != NO_LEADER && !partition.last_known_elr.is_empty() => {
-                Some(Vec::new())
-            }
-            _ => None,
-        };
+        // Replay recognises an unclean election by this field.
+        change.leader_recovering = (recovering != partition.leader_recovering
+            || grounds == Grounds::Unclean && self.compares_logs())
+        .then_some(recovering);
         (!change.is_none()).then_some(change)
+    }
+
+    fn compares_logs(&self) -> bool {
+        self.image.supports(Capability::LogComparison) && !self.planted.has(Planted::B151)
+    }
+
+    fn last_known_elr(
+        &self,
+        (leader, grounds): (NodeId, Grounds),
+        isr: &[NodeId],
+        elr: &[NodeId],
+    ) -> Vec<NodeId> {
+        let partition = self.partition;
+        if !self.compares_logs() {
+            return match (leader, partition.leader) {
+                (NO_LEADER, NO_LEADER) => partition.last_known_elr.clone(),
+                (NO_LEADER, last) => vec![last],
+                _ => Vec::new(),
+            };
+        }
+        // An unchanged ISR is an explicit confirmation, from a leader that may know another min ISR.
+        let is_confirmed =
+            self.is_from_leader && (isr.len() >= self.min_isr || isr == partition.isr);
+        if is_confirmed || grounds == Grounds::Unclean {
+            return Vec::new();
+        }
+        // Once there is a leader, an offline log is replaced by an empty one. Until then an operator may restore it.
+        let may_have_log = |id| leader == NO_LEADER || has_log(self.image, partition, id);
+        partition
+            .holders()
+            .filter(|id| !isr.contains(id) && !elr.contains(id) && may_have_log(*id))
+            .collect()
     }
 
     /// Returns the eligible leader replicas beside the proposed in-sync set.
@@ -140,38 +199,59 @@ impl<'image> Proposal<'image> {
         eligible
     }
 
-    /// Returns the leader and whether electing it may lose records.
-    fn elect(&self, elr: &[NodeId]) -> (NodeId, bool) {
+    fn elect(&self, elr: &[NodeId], key: (Uuid, i32)) -> (NodeId, Grounds) {
         let partition = self.partition;
-        let is_clean = |id: &NodeId| {
+        let is_eligible = |id: &&NodeId| {
             (self.isr.contains(id) || self.isr.is_empty() && elr.contains(id))
-                && (self.may_lead)(*id)
+                && (self.may_lead)(**id)
         };
-        let preferred = partition.replicas.first().filter(|id| is_clean(id));
-        if let (Election::Preferred, Some(preferred)) = (self.election, preferred) {
-            return (*preferred, false);
+        let preferred = partition.replicas.first();
+        let preferred = preferred.filter(|_| self.election == Election::Preferred);
+        let mut candidates = preferred
+            .into_iter()
+            .chain([&partition.leader])
+            .chain(&partition.replicas);
+        if let Some(leader) = candidates.find(is_eligible) {
+            return (*leader, Grounds::Eligible);
         }
-        if is_clean(&partition.leader) {
-            return (partition.leader, false);
-        }
-        if let Some(leader) = partition.replicas.iter().find(|id| is_clean(id)) {
-            return (*leader, false);
-        }
-        if let ([], [], [last]) = (
-            self.isr.as_slice(),
-            elr,
-            partition.last_known_elr.as_slice(),
-        ) && (self.may_lead)(*last)
-        {
-            return (*last, true);
-        }
-        let any = || {
-            let fit = partition.replicas.iter().find(|id| (self.may_lead)(**id));
-            fit.copied().or(self.last_resort)
+        let elected = if self.compares_logs() {
+            self.elect_by_logs(key)
+        } else {
+            self.elect_last_leader(elr)
+                .map(|leader| (leader, Grounds::Unclean))
         };
-        match self.election {
-            Election::Unclean => any().map_or((NO_LEADER, false), |leader| (leader, true)),
-            Election::Online | Election::Preferred => (NO_LEADER, false),
+        elected.unwrap_or((NO_LEADER, Grounds::Eligible))
+    }
+
+    fn elect_by_logs(&self, key: (Uuid, i32)) -> Option<(NodeId, Grounds)> {
+        let leader = match log_election::compare(self, key) {
+            Comparison::Best {
+                replica,
+                is_complete: true,
+            } => return Some((replica, Grounds::BestLog)),
+            Comparison::Best { replica, .. } => self.elect_any().and(Some(replica)),
+            // An operator's request to a controller that collects no reports.
+            Comparison::Pending if self.reports.is_none() && self.last_resort.is_some() => {
+                self.elect_any()
+            }
+            Comparison::Pending => None,
+            Comparison::Nobody => self.elect_any(),
+        };
+        Some((leader?, Grounds::Unclean))
+    }
+
+    fn elect_last_leader(&self, elr: &[NodeId]) -> Option<NodeId> {
+        match (self.isr.as_slice(), elr, &self.partition.last_known_elr[..]) {
+            ([], [], [last]) if (self.may_lead)(*last) => Some(*last),
+            _ => self.elect_any(),
         }
+    }
+
+    /// Returns any fit replica, if an unclean election is allowed.
+    fn elect_any(&self) -> Option<NodeId> {
+        let mut replicas = self.partition.replicas.iter().copied();
+        let any = replicas.find(|id| (self.may_lead)(*id));
+        any.or(self.last_resort)
+            .filter(|_| self.election == Election::Unclean)
     }
 }

@@ -19,6 +19,7 @@ mod delete_topics;
 mod describe_configs;
 mod elect_leaders;
 mod election;
+mod log_election;
 mod partitions;
 mod placement;
 mod producer_ids;
@@ -55,8 +56,11 @@ pub(crate) use self::{
 };
 
 pub(super) use self::{
+    elect_leaders::elect_leaders_by,
+    log_election::LogReports,
     reassignments::{alter_reassignments, list_reassignments},
     replica_set::{complete_reassignments, start_move},
+    sweep::sweep_slice_by,
     unregister::unregister_broker,
 };
 

@@ -117,7 +117,12 @@ impl Report<'_> {
         let may_lead = |id| may_lead(self.image, self.context, &partition, id);
         let proposal = Proposal {
             restarted_uncleanly: (!self.context.planted.has(Planted::B131)).then_some(broker.id),
-            ..Proposal::new(&partition, self.rules.of(topic), &may_lead)
+            ..Proposal::new(
+                (self.image, self.context),
+                &partition,
+                self.rules.of(topic),
+                &may_lead,
+            )
         };
         let mut change = proposal
             .decide(topic_id, index)

@@ -104,6 +104,8 @@ fn complete(
     Some(PartitionChangeV1 {
         leader: is_new_epoch.then_some(leader),
         elr: (isr.len() >= min_isr).then(Vec::new),
+        last_known_elr: (!partition.last_known_elr.is_empty())
+            .then(|| without(&partition.last_known_elr, &partition.removing_replicas)),
         isr: Some(isr),
         directories: Some(directories(image, partition, &target)),
         replicas: Some(target),
@@ -116,7 +118,7 @@ fn complete(
 /// Returns whether the old replicas may go, leaving `isr`.
 fn is_ready(partition: &PartitionImage, isr: &[NodeId], min_isr: usize) -> bool {
     let (adding, removing) = (&partition.adding_replicas, &partition.removing_replicas);
-    let is_relied_on = |id: &NodeId| partition.isr.contains(id) || partition.elr.contains(id);
+    let is_relied_on = |id: &NodeId| partition.holders().any(|holder| holder == *id);
     if adding == removing && !removing.iter().any(is_relied_on) {
         // Cancelled before any commit depended on the new replicas.
         return true;

@@ -7,6 +7,7 @@
 use super::{
     DecisionContext,
     election::{Election, Proposal},
+    log_election::LogReports,
     topic_rules::{RuleReader, may_lead},
 };
 use crate::{
@@ -52,6 +53,17 @@ pub fn sweep_slice(
     after: Option<(Uuid, i32)>,
     limit: usize,
 ) -> Slice {
+    sweep_slice_by(image, context, None, (sweep, after), limit)
+}
+
+/// Like [`sweep_slice`], with the reported logs.
+pub(in crate::controller) fn sweep_slice_by(
+    image: &MetadataImage,
+    context: &DecisionContext<'_>,
+    reports: Option<&LogReports>,
+    (sweep, after): (Sweep, Option<(Uuid, i32)>),
+    limit: usize,
+) -> Slice {
     let limit = limit.max(1);
     let keys: Vec<(Uuid, i32)> = match sweep {
         Sweep::Unfit(broker) => image
@@ -66,20 +78,26 @@ pub fn sweep_slice(
     };
     let after = keys.last().copied().filter(|_| keys.len() == limit);
     let seen = keys.len();
-    let records = decide_each(image, context, keys, |proposal, partition| match sweep {
-        Sweep::Unfit(broker) => {
-            let is_fit = image.broker(broker).is_some_and(|registered| {
-                let directory = partition.directory(broker);
-                registered.is_active() && directory.is_none_or(|id| registered.is_online(id))
-            });
-            (!is_fit).then(|| proposal.without(broker))
-        }
-        Sweep::Leaderless => Some(proposal),
-        Sweep::Preferred => Some(Proposal {
-            election: Election::Preferred,
-            ..proposal
-        }),
-    });
+    let records = decide_each(
+        image,
+        context,
+        reports,
+        keys,
+        |proposal, partition| match sweep {
+            Sweep::Unfit(broker) => {
+                let is_fit = image.broker(broker).is_some_and(|registered| {
+                    let directory = partition.directory(broker);
+                    registered.is_active() && directory.is_none_or(|id| registered.is_online(id))
+                });
+                (!is_fit).then(|| proposal.without(broker))
+            }
+            Sweep::Leaderless => Some(proposal),
+            Sweep::Preferred => Some(Proposal {
+                election: Election::Preferred,
+                ..proposal
+            }),
+        },
+    );
     Slice {
         records,
         seen,
@@ -102,7 +120,7 @@ pub(super) fn restart_slice(
         let eligible = image.partitions_eligible_for(broker);
         keys = eligible.take(SLICE_PARTITIONS_MAX).collect();
     }
-    decide_each(image, context, keys, |proposal, _| {
+    decide_each(image, context, None, keys, |proposal, _| {
         Some(Proposal {
             restarted_uncleanly: (!is_clean && !context.planted.has(Planted::B117))
                 .then_some(broker),
@@ -115,6 +133,7 @@ pub(super) fn restart_slice(
 fn decide_each(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
+    reports: Option<&LogReports>,
     keys: Vec<(Uuid, i32)>,
     propose: impl for<'p> Fn(Proposal<'p>, &PartitionImage) -> Option<Proposal<'p>>,
 ) -> Vec<Record> {
@@ -123,7 +142,10 @@ fn decide_each(
         let topic = image.topic_by_id(topic_id)?;
         let partition = topic.partition(partition_id)?;
         let may_lead = |id| may_lead(image, context, partition, id);
-        let proposal = Proposal::new(partition, rules.of(topic), &may_lead);
+        let proposal = Proposal {
+            reports,
+            ..Proposal::new((image, context), partition, rules.of(topic), &may_lead)
+        };
         let change: PartitionChangeV1 =
             propose(proposal, partition)?.decide(topic_id, partition_id)?;
         Some(Record::from(change))

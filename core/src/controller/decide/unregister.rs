@@ -36,7 +36,7 @@ pub(in crate::controller) fn unregister_broker(
         // Without the registration, nothing will show whether its next start is clean.
         let proposal = Proposal {
             restarted_uncleanly: Some(broker_id),
-            ..Proposal::new(partition, rules.of(topic), &may_lead)
+            ..Proposal::new((image, context), partition, rules.of(topic), &may_lead)
         };
         proposal.decide(topic_id, index).map(Record::from)
     });

@@ -14,6 +14,7 @@ mod error;
 mod index;
 mod offline;
 mod partition;
+mod recovery;
 mod snapshot;
 mod topics;
 
@@ -71,7 +72,7 @@ pub enum Change {
         partition_id: i32,
     },
     /// A partition has a leader that may miss committed records: nobody else was left, and either its topic allows
-    /// this, or an operator asked for it, or it was the last leader.
+    /// this, or an operator asked for it, or it had the best log.
     LeaderElectedUncleanly {
         /// The topic.
         topic_id: Uuid,
@@ -95,6 +96,7 @@ pub struct MetadataImage {
     brokers: Brokers,
     topics: Topics,
     balancing: balancing::Balancing,
+    recoveries: recovery::Recoveries,
     configs: Configs,
     pub(crate) credentials: credentials::Credentials,
     access: access::Access,
@@ -160,6 +162,7 @@ impl MetadataImage {
                 })
             }
             Record::PartitionChange(record) => self.replay_partition_change(record),
+            Record::LeaderRecovery(record) => Ok(self.recoveries.set(*record)),
             Record::ManualAssignment(record) => Ok(self.balancing.mark(record)),
             Record::Balancing(record) => Ok(self.balancing.set_goals(record)),
             Record::RemoveTopic(record) => self.replay_remove_topic(record.topic_id),
@@ -194,6 +197,10 @@ impl MetadataImage {
                 partition_id,
             })?;
         Ok(if before.would_elect_uncleanly(record) {
+            if self.supports(super::Capability::LogComparison) {
+                let epoch = before.merged(record).leader_epoch;
+                self.recoveries.on_election(record, epoch);
+            }
             Change::LeaderElectedUncleanly {
                 topic_id,
                 partition_id,
@@ -275,6 +282,7 @@ impl MetadataImage {
         self.configs
             .forget(&ConfigResource::topic(topic.name().as_str()));
         self.balancing.forget(topic_id);
+        self.recoveries.forget(topic_id);
         Ok(Change::TopicRemoved(topic))
     }
 

@@ -19,7 +19,8 @@ pub struct PartitionImage {
     pub isr: Vec<NodeId>,
     /// The eligible leader replicas (KIP-966).
     pub elr: Vec<NodeId>,
-    /// The members of the last eligible set that may have lost data.
+    /// Former ISR and ELR members that acknowledged every committed record, but may have lost some since. Below feature
+    /// level 4, the last leader of a leaderless partition.
     pub last_known_elr: Vec<NodeId>,
     /// Replicas that a reassignment is about to remove.
     pub removing_replicas: Vec<NodeId>,

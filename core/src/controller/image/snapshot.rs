@@ -78,6 +78,7 @@ impl MetadataImage {
                 emit(partition.to_record(topic.id(), number).into());
             }
         }
+        self.recoveries.records().for_each(&mut *emit);
         self.balancing.for_each_record(emit);
         self.credentials.for_each_record(emit);
         self.for_each_config(emit);

@@ -87,8 +87,10 @@ impl Controller {
         {
             return;
         }
-        if evidence == Evidence::Reset {
-            return leading.sessions.doubt(id);
+        match evidence {
+            Evidence::Reset => return leading.sessions.doubt(id),
+            Evidence::Absent if !leading.sessions.is_inherited(id) => return,
+            Evidence::Absent | Evidence::Dead => {}
         }
         leading.sessions.forget(id);
         if let Some(record) = fence_broker(&leading.speculative, id) {

@@ -8,6 +8,7 @@ use crate::{
         AnyReply,
         balancer::Balancer,
         batch_size::{BatchSize, split},
+        decide::LogReports,
         image::{Change, MetadataImage, ReplayError},
         records::{NoOpV1, Record},
         request::{ControllerOutput, Ticket},
@@ -30,6 +31,7 @@ pub(super) struct Leading {
     pub(super) sessions: Sessions,
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
+    pub(super) log_reports: LogReports,
     /// What this turn has decided and not handed out yet; the records before [`Self::log_end`].
     open: Vec<Record>,
     open_size: BatchSize,
@@ -54,6 +56,7 @@ impl Leading {
             balancer: Balancer::new(&speculative),
             sessions: Sessions::begin(&speculative, sessions_expire),
             speculative,
+            log_reports: LogReports::default(),
             begins_at: log_end,
             log_end,
             work,
@@ -75,6 +78,7 @@ impl Leading {
     ) {
         for record in &records {
             self.balancer.observe(&self.speculative, record);
+            self.log_reports.observe(record);
             let replayed = self.speculative.replay(record);
             assert!(
                 replayed.is_ok(),

@@ -34,7 +34,7 @@ use super::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
         alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
         create_partitions, create_topics, credentials::alter_credentials, delete_topics,
-        elect_leaders, replace_configs, update_features,
+        elect_leaders_by, replace_configs, update_features,
     },
     features::VoterFeatures,
     image::{Change, MetadataImage, ReplayError},
@@ -251,6 +251,14 @@ impl Controller {
             );
         }
         self.adopt(ticket, decision);
+        if let (AnyRequest::AssignReplicasToDirs(data), Some(leading)) =
+            (&request, &mut self.leading)
+        {
+            leading.log_reports.add(&leading.speculative, data);
+            if leading.log_reports.is_awaiting() {
+                leading.work.sweep(Sweep::Leaderless);
+            }
+        }
         self.work(now);
     }
 
@@ -375,7 +383,8 @@ impl Controller {
                     .map(ControllerReply::AlterPartition)
             }
             ControllerRequest::ElectLeaders(data) => {
-                elect_leaders(image, &context, data).map(ControllerReply::ElectLeaders)
+                elect_leaders_by(image, &context, Some(&leading.log_reports), data)
+                    .map(ControllerReply::ElectLeaders)
             }
             ControllerRequest::RegisterBroker(_)
             | ControllerRequest::BrokerHeartbeat(_)
@@ -391,7 +400,10 @@ impl Controller {
             return;
         };
         let allows_unclean = |record: &Record| matches!(record, Record::Config(config) if config.name == UNCLEAN_LEADER_ELECTION);
-        if decision.records.iter().any(allows_unclean) {
+        let may_elect = |record: &Record| {
+            allows_unclean(record) || matches!(record, Record::UnregisterBroker(_))
+        };
+        if decision.records.iter().any(may_elect) {
             leading.work.sweep(Sweep::Leaderless);
         }
         leading.append(decision.records, &mut self.outputs);

@@ -6,7 +6,7 @@ use super::Controller;
 use crate::{
     config::BrokerSettings,
     controller::{
-        decide::{SLICE_PARTITIONS_MAX, Sweep, fence_broker, sweep_slice},
+        decide::{SLICE_PARTITIONS_MAX, Sweep, fence_broker, sweep_slice_by},
         image::{MetadataImage, NO_LEADER},
         messages::BrokerRegistrationRequestData,
         request::Ticket,
@@ -201,7 +201,8 @@ impl Controller {
         let Some(leading) = &self.leading else {
             return 0;
         };
-        let slice = sweep_slice(&leading.speculative, &context, sweep, after, limit);
+        let (image, reports) = (&leading.speculative, Some(&leading.log_reports));
+        let slice = sweep_slice_by(image, &context, reports, (sweep, after), limit);
         let Some(leading) = &mut self.leading else {
             return 0;
         };
@@ -211,6 +212,10 @@ impl Controller {
             leading.work.queue.push_front(Work::Sweep { sweep, after });
         } else if let Sweep::Unfit(broker) = sweep {
             let image = &leading.speculative;
+            if leading.log_reports.is_awaiting() {
+                // An election may have waited for this broker's report.
+                leading.work.sweep(Sweep::Leaderless);
+            }
             let is_leaving = image
                 .broker(broker)
                 .is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);

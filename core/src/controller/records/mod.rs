@@ -21,7 +21,9 @@ pub use self::{
         VoterV1, VotersV1,
     },
     credentials::{RemoveScramCredentialV1, ScramCredentialV1},
-    topics::{ClearElrV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1},
+    topics::{
+        ClearElrV1, LeaderRecoveryV1, PartitionChangeV1, PartitionV1, RemoveTopicV1, TopicV1,
+    },
 };
 
 use self::codec::{Frame, decode_body, encode_body, frame_size};
@@ -190,6 +192,8 @@ records! {
     Acl(AclV1) = 29 v 1 level 3,
     /// A client quota is set or removed.
     ClientQuota(ClientQuotaV1) = 30 v 1 level 3,
+    /// A partition's latest elections from outside the ISR and ELR.
+    LeaderRecovery(LeaderRecoveryV1) = 31 v 1 level 4,
 }
 
 #[cfg(test)]

@@ -59,6 +59,13 @@ fn access_samples() -> Vec<Record> {
             value: Some(5),
         }
         .into(),
+        LeaderRecoveryV1 {
+            topic_id: Uuid([0xaa; 16]),
+            partition_id: 1,
+            epoch: Epoch(3),
+            unclean_epoch: Epoch(2),
+        }
+        .into(),
     ]
 }
 

@@ -112,3 +112,17 @@ pub struct ClearElrV1 {
     /// The topic's name; all topics if absent.
     pub topic_name: Option<String>,
 }
+
+/// A partition's latest elections from outside the ISR and ELR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LeaderRecoveryV1 {
+    /// The topic.
+    pub topic_id: Uuid,
+    /// Which partition of it.
+    pub partition_id: i32,
+    /// The leader epoch of the latest such election; -1 for none.
+    pub epoch: Epoch,
+    /// The leader epoch of the latest unclean one, which was requested or configured; -1 for none.
+    pub unclean_epoch: Epoch,
+}

@@ -143,6 +143,9 @@ impl LogManager {
         self.housekeeping = Some(Housekeeping::new(env.io.now.instant, cluster));
         self.synced_marks
             .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());
+        if self.found.has(super::unflushed_topics::FILE_NAME) {
+            self.unflushed_topics.load(env.io.storage);
+        }
         self.clear_leftovers(env, partitions);
         self.found = Found::default();
     }

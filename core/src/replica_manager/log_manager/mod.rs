@@ -13,6 +13,7 @@ mod opener;
 mod removals;
 mod shutdown;
 mod stale_names;
+mod unflushed_topics;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -27,6 +28,7 @@ use self::{
     opener::Opener,
     shutdown::Phase,
     stale_names::StaleNames,
+    unflushed_topics::UnflushedTopics,
 };
 use super::{Env, ReplicaEvent};
 use crate::{
@@ -64,6 +66,7 @@ pub(crate) struct LogManager {
     watermarks_moved: bool,
     stale_names: StaleNames,
     leftovers: Leftovers,
+    unflushed_topics: UnflushedTopics,
     events: VecDeque<ReplicaEvent>,
 }
 
@@ -86,6 +89,7 @@ impl LogManager {
             watermarks_moved: false,
             stale_names: StaleNames::default(),
             leftovers: Leftovers::default(),
+            unflushed_topics: UnflushedTopics::new(&root),
             events: VecDeque::new(),
             root,
         }
@@ -104,6 +108,10 @@ impl LogManager {
         &mut self.log_starts
     }
 
+    pub(super) const fn unflushed_topics(&mut self) -> &mut UnflushedTopics {
+        &mut self.unflushed_topics
+    }
+
     pub(super) fn on_completion(
         &mut self,
         env: &mut Env<'_>,
@@ -112,6 +120,11 @@ impl LogManager {
     ) {
         if self.synced_marks.awaits(completion.id) {
             self.on_synced_marks_completion(env, completion);
+        } else if self.unflushed_topics.awaits(completion.id) {
+            let file = &mut self.unflushed_topics;
+            if let Err((path, fault)) = file.on_completion(env.io.storage, partitions, completion) {
+                self.fail_at(path, fault);
+            }
         } else if self.leftovers.awaits(completion.id) {
             self.on_leftover_completion(env, completion);
         } else {
@@ -136,7 +149,10 @@ impl LogManager {
                 Chore::Retention => self.apply_retention(env, partitions),
                 Chore::ProducerExpiry => housekeeping::expire_producers(env, partitions),
                 Chore::RecoveryPoints => self.checkpoint_recovery_points(env, partitions),
-                Chore::HighWatermarks => self.checkpoint_high_watermarks(env, partitions),
+                Chore::HighWatermarks => {
+                    self.checkpoint_high_watermarks(env, partitions);
+                    self.unflushed_topics.review(partitions);
+                }
             }
         }
     }
@@ -178,6 +194,9 @@ impl LogManager {
             if partitions.open(&mut env.io, slot) {
                 self.opener.started(slot);
             }
+        }
+        if self.phase.may_truncate() {
+            self.unflushed_topics.write(env.io.storage);
         }
         self.write_synced_marks(env, partitions);
     }

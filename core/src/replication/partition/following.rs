@@ -133,7 +133,7 @@ impl Partition {
         }
     }
 
-    fn set_stage(&mut self, stage: Stage) {
+    pub(super) fn set_stage(&mut self, stage: Stage) {
         if let Role::Following(following) = &mut self.role {
             following.stage = stage;
         }
@@ -183,6 +183,14 @@ impl Partition {
         fully: bool,
         effects: &mut Effects,
     ) {
+        let cut = Cut { to, fully };
+        if !self.hold_cut(log, cut, effects) {
+            self.start_cut(log, cut, effects);
+        }
+    }
+
+    pub(super) fn start_cut(&mut self, log: &mut LogContext<'_>, cut: Cut, effects: &mut Effects) {
+        let Cut { to, fully } = cut;
         effects.events.push(Event::LogDiverged {
             partition: self.name.clone(),
             epoch: self.assignment.epoch,
@@ -199,7 +207,6 @@ impl Partition {
             }
             return;
         }
-        let cut = Cut { to, fully };
         self.set_stage(Stage::Lowering(cut));
         let kept = cut.kept(&self.log);
         effects.duties.push(PartitionDuty::LowerRecoveryPoint(kept));
@@ -208,7 +215,7 @@ impl Partition {
     /// Leaves a cut that has not begun to the next start: until then the log ends where it does, and its marks say so.
     pub(super) fn forget_cut(&mut self) {
         if let Role::Following(following) = &mut self.role
-            && matches!(following.stage, Stage::Lowering(_))
+            && matches!(following.stage, Stage::CopyingTail | Stage::Lowering(_))
         {
             following.stage = Stage::Fetching;
             following.restart.clear();

@@ -192,7 +192,12 @@ impl Partition {
             effects.duties.push(PartitionDuty::Serve);
         }
         leadership.count_local(counted);
-        let high_watermark = leadership.high_watermark(&view);
+        let is_confirmed = !self.elections.is_isr_unconfirmed;
+        if !is_confirmed && let Some(proposal) = leadership.maybe_confirm(&view) {
+            effects.duties.push(PartitionDuty::ProposeIsr(proposal));
+        }
+        // Until then, the controller may elect among the removed replicas on the grounds that they have all committed records.
+        let high_watermark = leadership.high_watermark(&view).filter(|_| is_confirmed);
         let is_stuck = log.planted.has(Planted::B106)
             && (10..30).contains(&(log.now.wall.as_millis() / 1_000 % 600));
         if let Some(offset) = high_watermark.filter(|_| !is_stuck) {

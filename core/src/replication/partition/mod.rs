@@ -9,11 +9,13 @@ mod leading;
 mod opening;
 mod removal;
 pub(super) mod tail_caches;
+mod truncated_tail;
 mod view;
 mod watermark;
 
 pub use appending::{Acknowledged, AppendFailure, AppendRefusal};
 pub use duty::PartitionDuty;
+pub(crate) use truncated_tail::Elections;
 
 use std::sync::Arc;
 
@@ -98,6 +100,11 @@ pub struct Partition {
     synced: Offset,
     /// Which rule asked for the next move of the log start; nothing where a client did.
     start_reason: Option<StartReason>,
+    elections: Elections,
+    allows_unclean_election: bool,
+    tail_copy: Option<Box<truncated_tail::TailCopy>>,
+    /// The log end at the last switch to `durable`.
+    unflushed_end: Offset,
     /// Set only by the planted bug B104.
     skips_fsync: bool,
 }
@@ -135,6 +142,10 @@ impl Partition {
             unsettled_start: None,
             synced: 0,
             start_reason: None,
+            elections: Elections::default(),
+            allows_unclean_election: false,
+            tail_copy: None,
+            unflushed_end: 0,
             skips_fsync: false,
         }
     }
@@ -146,7 +157,11 @@ impl Partition {
         completion: Completion,
         effects: &mut Effects,
     ) {
-        self.log.on_completion(log, completion);
+        if self.awaits_copy(completion.id) {
+            self.on_copy_completion(log, completion, effects);
+        } else {
+            self.log.on_completion(log, completion);
+        }
         self.settle(log, effects);
     }
 
@@ -238,6 +253,9 @@ impl Partition {
         {
             leadership.weaken_rule();
         }
+        if durable {
+            self.unflushed_end = self.log.end();
+        }
         self.settings = settings;
         effects.dirty |= durable || FlushInterval::is_full(&self.log, &self.settings);
     }
@@ -264,22 +282,24 @@ impl Partition {
         if is_new_epoch {
             self.drop_role(AppendFailure::NotLeader, effects);
             self.take_role(log, effects);
-            if self.must_open() {
-                effects.duties.push(PartitionDuty::Open);
-            }
         } else if let Role::Leading(leadership) = &mut self.role {
             removal::update_followers(leadership, &self.assignment, log.planted);
+        }
+        if (is_new_epoch || self.elections.is_isr_unconfirmed) && self.must_open() {
+            effects.duties.push(PartitionDuty::Open);
         }
         self.hand_over(log.now.instant, effects);
         self.settle(log, effects);
     }
 
     /// Returns whether the log has to be opened though nobody uses it: a follower asks, and is not asked. A leader's followers and
-    /// clients use its log.
+    /// clients use its log, but it must lead to confirm its ISR.
     pub(super) fn must_open(&self) -> bool {
         let leader = self.assignment.leader;
         self.state == PartitionState::Closed
-            && leader.is_some_and(|leader| leader != self.assignment.local)
+            && leader.is_some_and(|leader| {
+                leader != self.assignment.local || self.elections.is_isr_unconfirmed
+            })
             && self.is_replica(self.assignment.local)
     }
 
@@ -350,6 +370,7 @@ impl Partition {
                 self.on_log_event(log, event, effects);
             }
         }
+        self.drop_stale_copy(log);
         match &self.role {
             Role::Idle => {}
             Role::Leading(_) => self.count(log, effects),
@@ -392,6 +413,9 @@ impl Partition {
                 }
                 self.pause_following(log);
                 self.take_role(log, effects);
+            }
+            LogEvent::ReadDone { id, result } if Self::is_tail_read(id) => {
+                self.on_tail_read(log, id, result, effects);
             }
             LogEvent::ReadDone { id, result } => effects.reads.push((id, result)),
             LogEvent::LookupDone { id, result } => effects.lookups.push((id, result)),

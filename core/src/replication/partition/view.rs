@@ -2,6 +2,7 @@
 
 use super::{FlushInterval, FlushRule, Partition, PartitionState, Role};
 use crate::{
+    controller::LogReport,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
     log::Log,
     planted::{Planted, PlantedSet},
@@ -105,6 +106,30 @@ impl Partition {
             }
             FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
         }
+    }
+
+    pub(crate) fn is_durable(&self) -> bool {
+        self.settings.rule == FlushRule::Durable
+    }
+
+    /// Returns whether this replica has fsynced every record that it ever acknowledged and that is still in the partition.
+    pub(crate) fn has_flushed_acknowledged(&self) -> bool {
+        self.is_durable()
+            && self.assignment.isr.contains(&self.assignment.local)
+            && self.log.flushed_end() >= self.unflushed_end.min(self.log.end())
+    }
+
+    /// Describes the log of a leaderless partition; `None` while a write or truncation may still change it.
+    pub(crate) fn log_report(&self) -> Option<LogReport> {
+        let (start, end) = (self.log.start(), self.log.end());
+        (self.log.is_open() && !self.is_writing()).then(|| LogReport {
+            leader_epoch: self.assignment.epoch,
+            start,
+            end,
+            high_watermark: self.high_watermark.min(end).max(start),
+            is_durable: self.is_durable(),
+            epochs: self.log.epoch_entries().to_vec(),
+        })
     }
 
     /// Returns when a timeout is next wanted.

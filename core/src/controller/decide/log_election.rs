@@ -1,0 +1,234 @@
+//! Elects a leader by comparing logs, when no ISR or ELR member can lead.
+//!
+//! The *holders* are the ISR, the ELR and the last known ELR: each acknowledged every committed record, but may have lost some
+//! since. An election waits for the reports of all live replicas, and then needs one of these:
+//!
+//! | condition | why it is enough |
+//! | --- | --- |
+//! | The best log contains those of two durable holders | One of the two is complete, even if a disk was rolled back |
+//! | Every holder that still has its disk has reported | No better log can return |
+//! | The election is unclean | The operator accepted a loss |
+
+use std::collections::BTreeMap;
+
+use super::election::Proposal;
+use crate::{
+    controller::{
+        image::{BrokerImage, MetadataImage, NO_LEADER, PartitionImage},
+        log_report::LogReport,
+        messages::own_uuid,
+        records::Record,
+    },
+    ids::{Epoch, NodeId, Uuid},
+    planted::Planted,
+    protocol::messages::AssignReplicasToDirsRequestData,
+};
+
+/// One more than the number of disks that may be rolled back or lying.
+const DURABLE_REPORTS_MIN: usize = 2;
+
+/// The logs of leaderless partitions. Only the active controller has them: brokers report again to its successor.
+#[derive(Debug, Default)]
+pub(in crate::controller) struct LogReports {
+    /// With the broker epoch of each report.
+    by_partition: BTreeMap<(Uuid, i32), BTreeMap<NodeId, (i64, LogReport)>>,
+}
+
+impl LogReports {
+    /// Stores the current reports of a request.
+    pub(in crate::controller) fn add(
+        &mut self,
+        image: &MetadataImage,
+        request: &AssignReplicasToDirsRequestData,
+    ) {
+        let (id, broker_epoch) = (NodeId(request.broker_id), request.broker_epoch);
+        if image.broker(id).is_none_or(|it| it.epoch != broker_epoch) {
+            return;
+        }
+        for topic in request.directories.iter().flat_map(|it| &it.topics) {
+            for entry in &topic.partitions {
+                let key = (own_uuid(topic.topic_id), entry.partition_index);
+                if let Some(partition) = image.partition_at(key)
+                    && let Some(report) = LogReport::from_fields(&entry._unknown_tagged_fields)
+                    && partition.leader == NO_LEADER
+                    && partition.leader_epoch == report.leader_epoch
+                    && partition.replicas.contains(&id)
+                {
+                    let reports = self.by_partition.entry(key).or_default();
+                    reports.insert(id, (broker_epoch, report));
+                }
+            }
+        }
+    }
+
+    /// Drops the reports that a record outdates.
+    pub(in crate::controller) fn observe(&mut self, record: &Record) {
+        if let Record::PartitionChange(change) = record
+            && change.leader.is_some()
+        {
+            self.by_partition
+                .remove(&(change.topic_id, change.partition_id));
+        } else if let Record::RemoveTopic(topic) = record {
+            self.by_partition.retain(|key, _| key.0 != topic.topic_id);
+        }
+    }
+
+    pub(in crate::controller) fn is_awaiting(&self) -> bool {
+        !self.by_partition.is_empty()
+    }
+
+    fn get(&self, key: (Uuid, i32), broker: &BrokerImage) -> Option<&LogReport> {
+        let (epoch, report) = self.by_partition.get(&key)?.get(&broker.id)?;
+        (*epoch == broker.epoch).then_some(report)
+    }
+}
+
+/// The outcome of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    /// A live replica has yet to report.
+    Pending,
+    /// The replica with the best log among the live ones, and whether no absent replica can have more committed records.
+    Best { replica: NodeId, is_complete: bool },
+    /// No replica is live.
+    Nobody,
+}
+
+/// Returns whether a replica still has the log that it acknowledged records with.
+pub(super) fn has_log(image: &MetadataImage, partition: &PartitionImage, id: NodeId) -> bool {
+    let replica = image.broker(id).zip(partition.directory(id));
+    replica.is_some_and(|(broker, directory)| broker.is_online(directory))
+}
+
+/// Compares the logs of a partition's live replicas.
+pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
+    let (image, partition) = (proposal.image, proposal.partition);
+    let holders: Vec<NodeId> = partition
+        .holders()
+        .filter(|id| has_log(image, partition, *id))
+        .collect();
+    let mut reports = Vec::new();
+    let mut silent = Vec::new();
+    for &id in &partition.replicas {
+        // A replica with a new directory id counts for nothing, but one that was restored may have the best log.
+        let report = image
+            .broker(id)
+            .filter(|broker| broker.is_active() && !image.is_reported_offline(partition, id))
+            .and_then(|broker| proposal.reports?.get(key, broker));
+        match report {
+            Some(report) => reports.push((id, report)),
+            None if (proposal.may_lead)(id) => silent.push(id),
+            None => {}
+        }
+    }
+    match (reports.as_slice(), silent.as_slice()) {
+        // Nothing to compare. A single broker thus needs no extra commit to lead after a crash.
+        ([], [only]) => {
+            return Comparison::Best {
+                replica: *only,
+                is_complete: holders == [*only],
+            };
+        }
+        (_, [_, ..]) => return Comparison::Pending,
+        (_, []) => {}
+    }
+    let unclean_epoch = image.leader_recovery(key).unclean_epoch;
+    let Some((replica, is_proven)) = best(&reports, &holders, unclean_epoch) else {
+        return Comparison::Nobody;
+    };
+    let has_reported = |id: &NodeId| reports.iter().any(|(replica, _)| replica == id);
+    let have_all_reported = !holders.is_empty() && holders.iter().all(has_reported);
+    Comparison::Best {
+        replica,
+        is_complete: have_all_reported || is_proven && !proposal.planted.has(Planted::B150),
+    }
+}
+
+/// Returns the replica with the best log, and whether the reports prove it complete. The first of equals wins.
+fn best(
+    reports: &[(NodeId, &LogReport)],
+    holders: &[NodeId],
+    unclean_epoch: Epoch,
+) -> Option<(NodeId, bool)> {
+    let rank = |log: &LogReport| {
+        // An unclean election gave up what was committed before it.
+        let has_committed = reports.iter().all(|(_, other)| {
+            let committed = other.high_watermark;
+            log.contains_up_to(other, committed)
+                || other
+                    .epoch_before(committed)
+                    .is_none_or(|it| it < unclean_epoch)
+        });
+        let contained = || reports.iter().filter(|(_, other)| log.contains(other));
+        let held = || contained().filter(|(id, _)| holders.contains(id));
+        let durable = held().filter(|(_, other)| other.is_durable).count();
+        // The latest epoch comes late: a snapshot can revive an uncommitted tail that outranks committed records.
+        (
+            has_committed && durable >= DURABLE_REPORTS_MIN,
+            has_committed,
+            contained().count() == reports.len(),
+            held().next().is_some(),
+            log.latest_epoch(),
+            log.end,
+            log.start,
+        )
+    };
+    let ranked = reports.iter().rev().map(|(id, log)| (*id, rank(log)));
+    let (replica, (is_proven, ..)) = ranked.max_by_key(|(_, rank)| *rank)?;
+    Some((replica, is_proven))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::controller::log_report::tests::log;
+
+    fn winner(logs: &[LogReport], holders: &[i32], unclean_epoch: i32) -> (i32, bool) {
+        let reports: Vec<_> = (1..).map(NodeId).zip(logs).collect();
+        let holders: Vec<_> = holders.iter().copied().map(NodeId).collect();
+        let (replica, is_proven) = best(&reports, &holders, Epoch(unclean_epoch)).unwrap();
+        (replica.0, is_proven)
+    }
+
+    fn committed(mut log: LogReport, high_watermark: i64) -> LogReport {
+        log.high_watermark = high_watermark;
+        log
+    }
+
+    #[test]
+    fn log_that_contains_two_durable_holders_is_proven() {
+        let logs = [log(&[(1, 0)], 100), log(&[(1, 0)], 200)];
+        assert_eq!(winner(&logs, &[1, 2, 3], -1), (2, true));
+        assert_eq!(winner(&logs, &[1, 3], -1), (2, false));
+        let mut unflushed = logs.clone();
+        unflushed[0].is_durable = false;
+        assert_eq!(winner(&unflushed, &[1, 2, 3], -1), (2, false));
+        let equal = [logs[1].clone(), logs[1].clone()];
+        assert_eq!(winner(&equal, &[1, 2], -1), (1, true));
+    }
+
+    #[test]
+    fn revived_tail_of_a_later_epoch_does_not_outrank_committed_records() {
+        let revived = log(&[(1, 0), (2, 50)], 60);
+        let intact = log(&[(1, 0)], 100);
+        let two = [revived.clone(), intact.clone()];
+        assert!(!winner(&two, &[1, 2, 3], -1).1, "the third must report");
+        let three = [revived.clone(), intact.clone(), intact.clone()];
+        assert_eq!(winner(&three, &[1, 2, 3], -1), (2, true));
+        let known = [revived.clone(), committed(intact, 70)];
+        assert_eq!(winner(&known, &[1, 2], -1).0, 2);
+        let led = [revived, log(&[(1, 0), (3, 100)], 100)];
+        assert_eq!(winner(&led, &[1, 2], -1).0, 2);
+    }
+
+    #[test]
+    fn replica_outside_the_holders_wins_only_with_records_that_they_lost() {
+        let holder = log(&[(1, 0)], 50);
+        let diverged = log(&[(1, 0), (2, 40)], 90);
+        assert_eq!(winner(&[holder.clone(), diverged.clone()], &[1], -1).0, 1);
+        assert_eq!(winner(&[holder.clone(), log(&[(1, 0)], 90)], &[1], -1).0, 2);
+        let logs = [holder, committed(diverged, 90)];
+        assert_eq!(winner(&logs, &[1], -1).0, 2);
+        assert_eq!(winner(&logs, &[1], 3).0, 1, "given up in epoch 3");
+    }
+}

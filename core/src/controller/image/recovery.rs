@@ -1,0 +1,71 @@
+//! The elections after which a partition's leader may lack committed records.
+
+use std::collections::BTreeMap;
+
+use super::{Change, MetadataImage, PartitionImage};
+use crate::{
+    controller::records::{LeaderRecoveryV1, PartitionChangeV1, Record},
+    ids::{Epoch, NodeId, Uuid},
+};
+
+/// Replaying an election derives its entry, so only snapshots need the record.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Recoveries {
+    by_topic: BTreeMap<Uuid, BTreeMap<i32, LeaderRecoveryV1>>,
+}
+
+impl Recoveries {
+    fn get(&self, (topic_id, partition_id): (Uuid, i32)) -> LeaderRecoveryV1 {
+        let topic = self.by_topic.get(&topic_id);
+        let known = topic.and_then(|topic| topic.get(&partition_id));
+        known.copied().unwrap_or(LeaderRecoveryV1 {
+            topic_id,
+            partition_id,
+            epoch: Epoch(-1),
+            unclean_epoch: Epoch(-1),
+        })
+    }
+
+    pub(super) fn set(&mut self, record: LeaderRecoveryV1) -> Change {
+        let topic = self.by_topic.entry(record.topic_id).or_default();
+        topic.insert(record.partition_id, record);
+        Change::PartitionChanged {
+            topic_id: record.topic_id,
+            partition_id: record.partition_id,
+        }
+    }
+
+    /// Notes an election from outside the ISR and ELR that started `epoch`.
+    pub(super) fn on_election(&mut self, change: &PartitionChangeV1, epoch: Epoch) {
+        let mut recovery = self.get((change.topic_id, change.partition_id));
+        recovery.epoch = epoch;
+        if change.leader_recovering == Some(true) {
+            recovery.unclean_epoch = epoch;
+        }
+        let _ = self.set(recovery);
+    }
+
+    pub(super) fn forget(&mut self, topic_id: Uuid) {
+        self.by_topic.remove(&topic_id);
+    }
+
+    pub(super) fn records(&self) -> impl Iterator<Item = Record> {
+        let all = self.by_topic.values().flat_map(BTreeMap::values);
+        all.copied().map(Record::from)
+    }
+}
+
+impl MetadataImage {
+    pub(crate) fn leader_recovery(&self, key: (Uuid, i32)) -> LeaderRecoveryV1 {
+        self.recoveries.get(key)
+    }
+}
+
+impl PartitionImage {
+    /// Lists the replicas that acknowledged every committed record, in replica order.
+    pub(crate) fn holders(&self) -> impl Iterator<Item = NodeId> {
+        let sets = [&self.isr, &self.elr, &self.last_known_elr];
+        let replicas = self.replicas.iter().copied();
+        replicas.filter(move |id| sets.iter().any(|set| set.contains(id)))
+    }
+}

@@ -1,0 +1,289 @@
+//! Guards truncation: committed records stay unless an unclean election gave them up, and records that may have been
+//! acknowledged are copied aside first.
+
+use bytes::Bytes;
+
+use super::{Partition, Role};
+use crate::{
+    event::Event,
+    ids::{Epoch, Offset, Uuid},
+    log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, folder_name},
+    planted::Planted,
+    replication::{
+        Effects,
+        following::{Cut, Stage},
+    },
+    storage::{
+        Completion, FaultKind, FileId, FileOp, FilePath, Generation, OpId, Owner, Part,
+        StorageFault, SyncTarget, WriteData,
+    },
+};
+
+const READ_BYTES: u32 = 1 << 20;
+/// Marks the ids of the copy's reads. No caller's tag has these bits.
+const READ_TAG: u64 = 0xf << 56;
+
+/// The elections that let a follower truncate more than uncommitted records.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Elections {
+    /// The latest epoch whose leader came from outside the ISR and ELR.
+    pub(crate) recovery_epoch: Option<Epoch>,
+    /// The latest of those that was requested or configured. `None` at feature levels that do not record it.
+    pub(crate) unclean_epoch: Option<Epoch>,
+    /// Whether the controller removed replicas from the ISR that it still counts on for a log comparison.
+    pub(crate) is_isr_unconfirmed: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    CreateDirectory,
+    Write,
+    Read,
+    Trim,
+    Sync,
+}
+
+/// A copy in progress.
+#[derive(Debug)]
+pub(super) struct TailCopy {
+    cut: Cut,
+    path: FilePath,
+    file: Option<FileId>,
+    from: Offset,
+    next: Offset,
+    position: u64,
+    step: Step,
+    /// The latest file operation, which also names the read that follows it.
+    op: OpId,
+}
+
+impl Partition {
+    pub(crate) fn set_elections(&mut self, mut elections: Elections) {
+        elections.recovery_epoch = elections.recovery_epoch.max(self.elections.recovery_epoch);
+        self.elections = elections;
+    }
+
+    /// Sets `unclean.leader.election.enable`.
+    pub(crate) const fn allow_unclean_election(&mut self, is_allowed: bool) {
+        self.allows_unclean_election = is_allowed;
+    }
+
+    /// Returns whether a truncation is rejected, or has to wait for a copy of the records.
+    pub(super) fn hold_cut(
+        &mut self,
+        log: &mut LogContext<'_>,
+        cut: Cut,
+        effects: &mut Effects,
+    ) -> bool {
+        let from = cut.to.max(self.log.start());
+        if from >= self.log.end() || log.planted.has(Planted::B151) {
+            return false;
+        }
+        let is_committed = from < self.high_watermark;
+        if is_committed && !self.may_truncate_committed() {
+            self.reject_cut(log, cut.to, effects);
+            return true;
+        }
+        // The high watermark lags, so any record from before such an election may have been acknowledged.
+        let predates_recovery = self.epoch_at(from) < self.elections.recovery_epoch;
+        if is_committed || predates_recovery {
+            self.begin_copy(log, cut, from);
+        }
+        self.tail_copy.is_some()
+    }
+
+    fn may_truncate_committed(&self) -> bool {
+        let committed_in = self.epoch_at(self.high_watermark - 1);
+        let unclean_epoch = self.elections.unclean_epoch;
+        self.allows_unclean_election || unclean_epoch.is_none() || committed_in < unclean_epoch
+    }
+
+    fn epoch_at(&self, offset: Offset) -> Option<Epoch> {
+        let mut entries = self.log.epoch_entries().iter();
+        let entry = entries.rfind(|(_, start)| *start <= offset);
+        Some(entry.map_or(Epoch(0), |(epoch, _)| *epoch))
+    }
+
+    fn reject_cut(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
+        if let Role::Following(following) = &mut self.role {
+            following.stage = Stage::Fetching;
+            if !std::mem::replace(&mut following.has_rejected_cut, true) {
+                effects.events.push(Event::TruncationRejected {
+                    partition: self.name.clone(),
+                    leader: following.leader,
+                    epoch: following.epoch,
+                    to,
+                    high_watermark: self.high_watermark,
+                });
+            }
+        }
+        self.pause_following(log);
+    }
+
+    fn begin_copy(&mut self, log: &mut LogContext<'_>, cut: Cut, from: Offset) {
+        // A retry reuses the name, so crashes and a full disk do not pile up copies.
+        let mut id = self.topic_id.0;
+        id[4..8].copy_from_slice(&self.assignment.epoch.0.to_be_bytes());
+        id[8..].copy_from_slice(&self.log.end().to_be_bytes());
+        let name = folder_name(&self.name, Uuid(id), "truncated");
+        let dir = self.log.dir().parent().join(&name);
+        let path = dir.join(&format!("{from:020}.log"));
+        let op = log
+            .storage
+            .submit(self.log.owner(), FileOp::CreateDir { dir });
+        self.set_stage(Stage::CopyingTail);
+        self.tail_copy = Some(Box::new(TailCopy {
+            cut,
+            path,
+            file: None,
+            from,
+            next: from,
+            position: 0,
+            step: Step::CreateDirectory,
+            op,
+        }));
+    }
+
+    /// Drops a copy that a change of role or a shutdown has overtaken.
+    pub(super) fn drop_stale_copy(&mut self, log: &mut LogContext<'_>) {
+        if !matches!(&self.role, Role::Following(it) if it.stage == Stage::CopyingTail) {
+            self.take_copy(log);
+        }
+    }
+
+    fn take_copy(&mut self, log: &mut LogContext<'_>) -> Option<Box<TailCopy>> {
+        let copy = self.tail_copy.take()?;
+        if let Some(file) = copy.file {
+            log.storage.submit(Owner::NOBODY, FileOp::Close { file });
+        }
+        Some(copy)
+    }
+
+    pub(super) fn awaits_copy(&self, id: OpId) -> bool {
+        self.tail_copy.as_ref().is_some_and(|copy| copy.op == id)
+    }
+
+    pub(super) fn on_copy_completion(
+        &mut self,
+        log: &mut LogContext<'_>,
+        completion: Completion,
+        effects: &mut Effects,
+    ) {
+        let copy = self.tail_copy.as_mut().expect("the completion is awaited");
+        if let Err(fault) = completion.result {
+            if copy.step == Step::Sync {
+                effects.sync_failed = Some((copy.path.clone(), fault));
+            }
+            return self.end_copy(log, Some(fault), effects);
+        }
+        match (copy.step, copy.file) {
+            (Step::CreateDirectory, _) => {
+                let (file, path) = (log.storage.new_file(), copy.path.clone());
+                copy.file = Some(file);
+                let create = true;
+                copy.submit(log, Step::Write, FileOp::Open { file, path, create });
+            }
+            (Step::Write, _) => self.read_tail(log, effects),
+            (Step::Trim, Some(file)) => {
+                let dir = copy.path.parent();
+                let generation = Generation(1);
+                let sync = FileOp::Sync {
+                    files: vec![SyncTarget { file, generation }],
+                    dirs: vec![dir.parent(), dir],
+                };
+                copy.submit(log, Step::Sync, sync);
+            }
+            (Step::Sync, _) => self.end_copy(log, None, effects),
+            (Step::Read, _) | (Step::Trim, None) => unreachable!("no operation is in flight"),
+        }
+    }
+
+    fn read_tail(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
+        let copy = self.tail_copy.as_mut().expect("a copy is in progress");
+        if copy.next >= self.log.end() {
+            let (file, len) = (copy.file.expect("the file is open"), copy.position);
+            return copy.submit(log, Step::Trim, FileOp::Truncate { file, len });
+        }
+        copy.step = Step::Read;
+        let request = ReadRequest {
+            offset: copy.next,
+            max_bytes: READ_BYTES,
+            min_one_batch: true,
+            limit: self.log.end(),
+            settled: 0,
+            id: copy.read_id(),
+        };
+        match self.log.read(log, request) {
+            ReadOutcome::Ready(slice) => self.on_tail_read(log, request.id, Ok(slice), effects),
+            ReadOutcome::Failed(error) => self.on_tail_read(log, request.id, Err(error), effects),
+            ReadOutcome::Pending => {}
+        }
+    }
+
+    pub(super) const fn is_tail_read(id: ReadId) -> bool {
+        id.0 & READ_TAG == READ_TAG
+    }
+
+    pub(super) fn on_tail_read(
+        &mut self,
+        log: &mut LogContext<'_>,
+        id: ReadId,
+        result: Result<FetchSlice, ReadError>,
+        effects: &mut Effects,
+    ) {
+        let Some(copy) = self.tail_copy.as_mut().filter(|it| it.read_id() == id) else {
+            return;
+        };
+        let Some(slice) = result.ok().filter(|slice| slice.next_offset > copy.next) else {
+            return self.end_copy(log, Some(StorageFault::new(FaultKind::Io)), effects);
+        };
+        let mut body = Vec::with_capacity(slice.size);
+        for part in &slice.parts {
+            match part {
+                Part::Bytes(bytes) => body.extend_from_slice(bytes),
+                Part::File(_) => unreachable!("unsettled records are read as bytes"),
+            }
+        }
+        let (file, at) = (copy.file.expect("the file is open"), copy.position);
+        copy.next = slice.next_offset;
+        copy.position += body.len() as u64;
+        let data = WriteData {
+            leaves_reserve: true,
+            ..WriteData::from_body(Bytes::from(body))
+        };
+        copy.submit(log, Step::Write, FileOp::Write { file, at, data });
+    }
+
+    /// Truncates after a durable copy. After a fault the log stays whole, and the next fetch finds the divergence again.
+    fn end_copy(
+        &mut self,
+        log: &mut LogContext<'_>,
+        fault: Option<StorageFault>,
+        effects: &mut Effects,
+    ) {
+        let copy = self.take_copy(log).expect("a copy is in progress");
+        effects.events.push(Event::TruncatedTailSetAside {
+            partition: self.name.clone(),
+            file: copy.path,
+            from: copy.from,
+            end: self.log.end(),
+            fault,
+        });
+        if fault.is_none() {
+            return self.start_cut(log, copy.cut, effects);
+        }
+        self.set_stage(Stage::Fetching);
+        self.pause_following(log);
+    }
+}
+
+impl TailCopy {
+    fn submit(&mut self, log: &mut LogContext<'_>, step: Step, op: FileOp) {
+        self.step = step;
+        self.op = log.storage.submit(self.op.owner, op);
+    }
+
+    const fn read_id(&self) -> ReadId {
+        ReadId(READ_TAG | self.op.seq)
+    }
+}
