@@ -10,13 +10,20 @@ use crate::{
     frontend::Frontend,
     logdir::files::MetaProperties,
     peer::Lane,
+    planted::Planted,
     protocol::ApiKey,
     storage::Completion,
 };
 
 impl Broker {
-    /// Starts the metadata log; `is_new` says that the identity is written nowhere yet.
-    pub(super) fn join(&mut self, meta: &MetaProperties, is_new: bool) {
+    /// Starts the metadata log; `is_new` says that the identity is written nowhere yet. `cluster_data` names an entry of the
+    /// log directory that shows it has been part of a cluster.
+    pub(super) fn join(
+        &mut self,
+        meta: &MetaProperties,
+        is_new: bool,
+        cluster_data: Option<String>,
+    ) {
         let logs = self.replicas.logs();
         let mut seed = [0; 32];
         self.rng.fill_bytes(&mut seed);
@@ -25,6 +32,7 @@ impl Broker {
             fixed: &self.fixed,
             meta,
             is_new,
+            cluster_data,
             incarnation: self.identity.incarnation,
             seed,
             recovery_point: logs.metadata_recovery_point(),
@@ -122,22 +130,41 @@ impl Broker {
         busy
     }
 
-    /// The registration is committed and read: take up all partitions. From here on every assignment is one of this
-    /// incarnation.
+    /// The registration is committed and read, so this start can no longer be rejected.
     fn on_registered(&mut self) {
         if !matches!(self.stage, Stage::Joining) {
             return;
         }
+        if !self.config.planted.has(Planted::B45)
+            && let Some(removal) = self.replicas.logs().remove_marker(&mut self.storage)
+        {
+            self.stage = Stage::Unmarking {
+                removal,
+                is_unfenced: false,
+            };
+        } else {
+            self.start_partitions(false);
+        }
+    }
+
+    /// Takes up all partitions. From here on every assignment is one of this incarnation.
+    pub(super) fn start_partitions(&mut self, is_unfenced: bool) {
         self.stage = Stage::Registered;
         self.refresh_settings();
         self.address_brokers();
         let (replicas, mut env) = self.replicas();
         replicas.start(&mut env);
         self.notify_metadata(None);
+        if is_unfenced {
+            self.on_unfenced();
+        }
     }
 
     /// This broker may lead and be in sync: it serves.
     fn on_unfenced(&mut self) {
+        if let Stage::Unmarking { is_unfenced, .. } = &mut self.stage {
+            *is_unfenced = true;
+        }
         if matches!(self.stage, Stage::Registered)
             || matches!(self.stage, Stage::Joining) && !self.config.is_broker()
         {

@@ -4,9 +4,10 @@
 //!
 //! | stage | what happens | leads on |
 //! | --- | --- | --- |
-//! | reading | the log directory says whose it is and how it was left | all small files read, clean marker durably gone |
+//! | reading | the log directory says whose it is and how it was left | all small files read |
 //! | identifying | a new directory gets its `meta.properties`, unless this node is alone | durable |
 //! | joining | metadata log recovered, or founded with the identity, quorum elected, broker registered | registration committed and read here |
+//! | unmarking | the clean-shutdown marker is removed, if there is one | durable |
 //! | registered | partitions are taken up | unfenced: [`Event::Ready`] |
 //! | running | requests are served | [`Input::Stop`] |
 //! | stopping | waiting requests answered, logs closed and flushed, checkpoints and clean marker written | [`Output::Stopped`] |
@@ -46,7 +47,7 @@ use crate::{
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
-    logdir::Startup,
+    logdir::{MarkerRemoval, Startup},
     replica_manager::{Env, LOG_DIR, ReplicaManager},
     security::SecuritySettings,
     storage::{FilePath, LogDirId, Owner, StorageQueue},
@@ -86,6 +87,10 @@ enum Stage {
     Reading(Box<Startup>),
     Identifying,
     Joining,
+    Unmarking {
+        removal: MarkerRemoval,
+        is_unfenced: bool,
+    },
     Registered,
     Running,
     Stopping(Stopping),

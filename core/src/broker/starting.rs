@@ -2,30 +2,68 @@
 
 use super::{Broker, Stage};
 use crate::{
-    logdir::{Found, files::MetaProperties},
+    logdir::{
+        Found,
+        files::{self, MetaProperties},
+        names::METADATA_LOG,
+    },
     replica_manager::random_id,
     storage::Completion,
 };
 
 impl Broker {
     pub(super) fn on_log_dir_completion(&mut self, completion: Completion) {
-        let Stage::Reading(startup) = &mut self.stage else {
-            return self.on_replica_completion(completion);
-        };
-        match startup.on_completion(&mut self.storage, completion) {
-            Ok(None) => {}
-            Ok(Some(found)) => self.on_found(found),
-            Err(error) => self.fail(format!("the log directory cannot be used: {error}")),
+        let unusable = |error| format!("the log directory cannot be used: {error}");
+        match &mut self.stage {
+            Stage::Reading(startup) => match startup.on_completion(&mut self.storage, completion) {
+                Ok(None) => {}
+                Ok(Some(found)) => {
+                    let partition = startup.partition().map(str::to_owned);
+                    self.on_found(found, partition);
+                }
+                Err(error) => self.fail(unusable(error.to_string())),
+            },
+            Stage::Unmarking {
+                removal,
+                is_unfenced,
+            } if removal.awaits(completion.id) => {
+                let is_unfenced = *is_unfenced;
+                match removal.on_completion(&mut self.storage, completion) {
+                    Ok(false) => {}
+                    Ok(true) => self.start_partitions(is_unfenced),
+                    Err(fault) => {
+                        self.fail(unusable(format!("{}: {fault}", files::CLEAN_SHUTDOWN)))
+                    }
+                }
+            }
+            _ => self.on_replica_completion(completion),
         }
     }
 
-    fn on_found(&mut self, found: Found) {
+    /// `partition` names one of the partition directories, if there are any.
+    fn on_found(&mut self, found: Found, partition: Option<String>) {
         let meta = found.meta.clone();
-        if let Err(message) = self.replicas.logs().load(found) {
+        // A single voter writes its identity together with its metadata log, so that log alone proves nothing.
+        let metadata_log =
+            (!self.config.is_alone() && found.has(METADATA_LOG)).then_some(METADATA_LOG);
+        if meta.is_none()
+            && let Some(name) = partition.as_deref().or(metadata_log)
+        {
+            return self.fail(format!(
+                "{name} has data, but meta.properties is missing; it holds this node's identity, so restore it from a backup, \
+                 or set log.dirs to an empty directory"
+            ));
+        }
+        let logs = self.replicas.logs();
+        if let Err(message) = logs.load(found) {
             return self.fail(message);
         }
+        let checkpoint =
+            (logs.metadata_recovery_point() > 0).then(|| files::RECOVERY_POINT.to_owned());
         match meta {
-            Some(meta) if meta.node_id == self.config.node_id => self.join(&meta, false),
+            Some(meta) if meta.node_id == self.config.node_id => {
+                self.join(&meta, false, partition.or(checkpoint));
+            }
             Some(meta) => self.fail(format!(
                 "the log directory belongs to node {}, but node.id is {}: restore the original node.id, or set log.dirs to \
                  this node's own directory",
@@ -50,7 +88,7 @@ impl Broker {
         };
         self.replicas.logs().set_identity(meta.clone());
         if self.config.is_alone() {
-            return self.join(&meta, true);
+            return self.join(&meta, true, None);
         }
         self.stage = Stage::Identifying;
         self.replicas.logs().write_identity(&mut self.storage);
@@ -68,7 +106,7 @@ impl Broker {
                     cluster.join(now, cluster_id);
                 }
             }
-            (None, Some(meta)) => self.join(&meta, false),
+            (None, Some(meta)) => self.join(&meta, false, None),
             (_, None) => {}
         }
     }

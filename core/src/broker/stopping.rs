@@ -67,7 +67,11 @@ impl Broker {
         match self.stage {
             Stage::Running | Stage::Registered => {}
             Stage::Stopping(_) => return,
-            Stage::Reading(_) | Stage::Identifying | Stage::Joining | Stage::Failed => {
+            Stage::Reading(_)
+            | Stage::Identifying
+            | Stage::Joining
+            | Stage::Unmarking { .. }
+            | Stage::Failed => {
                 self.stage = Stage::Failed;
                 return self.outputs.push_back(Output::Stopped);
             }

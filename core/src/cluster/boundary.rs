@@ -24,6 +24,8 @@ pub(crate) struct ClusterConfig<'a> {
     pub(crate) meta: &'a MetaProperties,
     /// Whether that was drawn in this start and is written nowhere yet.
     pub(crate) is_new: bool,
+    /// An entry of the log directory that shows it has been part of a cluster.
+    pub(crate) cluster_data: Option<String>,
     pub(crate) incarnation: Uuid,
     /// Seeds the controller's draws: topic ids and placement.
     pub(crate) seed: [u8; 32],

@@ -51,6 +51,7 @@ pub(super) fn raft_config(
 pub(super) fn peer_settings(config: &ClusterConfig<'_>) -> PeerSettings {
     PeerSettings {
         snapshot_chunk_bytes: number(config, "controller.quorum.fetch.snapshot.max.bytes"),
+        cluster_data: config.cluster_data.clone(),
         ..Addresses::new(config.broker).peer_settings(config.broker)
     }
 }

@@ -75,3 +75,4 @@ pub use probe::{LogProbe, LogState};
 pub(crate) use producers::tests::sequenced_batch;
 pub(crate) use producers::{SequenceError, Sequenced};
 pub use scan::HEADER_BYTES;
+pub(crate) use segment::is_log_file;

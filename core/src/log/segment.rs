@@ -50,6 +50,19 @@ pub(super) fn parse_name(name: &str) -> Option<(Offset, &str)> {
     Some((digits.parse().ok()?, suffix))
 }
 
+/// Returns whether an entry is a file that a log writes when it is created: a segment's, or one of the two beside them.
+pub(crate) fn is_log_file(entry: &crate::storage::DirEntry) -> bool {
+    let is_kind = |suffix| FileKind::ALL.iter().any(|kind| kind.suffix() == suffix);
+    let name = entry.name.as_str();
+    entry.kind != crate::storage::EntryKind::Dir
+        && (parse_name(name).is_some_and(|(_, suffix)| is_kind(suffix))
+            || [
+                super::partition_metadata::FILE_NAME,
+                super::epoch_file::EPOCH_FILE,
+            ]
+            .contains(&name))
+}
+
 /// An open file of a segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Handle {

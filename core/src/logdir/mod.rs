@@ -1,13 +1,16 @@
 //! A log directory as a whole: its owner, its start, its checkpoints, its group commit, its end.
 
 mod checkpoints;
+mod clean_marker;
 pub mod files;
 mod flusher;
 mod log_starts;
+pub(crate) mod names;
 mod startup;
 mod synced_marks;
 
 pub use checkpoints::{CheckpointKind, Checkpoints};
+pub(crate) use clean_marker::MarkerRemoval;
 pub use flusher::Flusher;
 pub use log_starts::LogStarts;
 pub use startup::{Found, StartError, Startup};

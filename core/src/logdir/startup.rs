@@ -2,11 +2,15 @@
 
 use bytes::Bytes;
 
-use super::files::{self, MetaProperties};
+use super::{
+    files::{self, MetaProperties},
+    names::{self, METADATA_LOG},
+};
 use crate::{
-    planted::{Planted, PlantedSet},
+    log::is_log_file,
+    planted::PlantedSet,
     storage::{
-        Completion, DirEntry, FaultKind, FileOp, FilePath, OpId, OpResult, Owner, ReadFile,
+        Completion, DirEntry, EntryKind, FileOp, FilePath, OpId, OpResult, Owner, ReadFile,
         ReadProgress, StorageFault, StorageQueue,
     },
 };
@@ -16,9 +20,6 @@ const SMALL_FILE_BYTES_MAX: u32 = 32 * 1024 * 1024;
 
 /// Where `meta.properties` may have been prepared.
 const META_PROPERTIES_NEW: &str = "meta.properties.tmp";
-
-/// The folder of the metadata log.
-const METADATA_LOG: &str = "__cluster_metadata-0";
 
 /// What some file systems have at their top.
 const LOST_AND_FOUND: &str = "lost+found";
@@ -37,7 +38,7 @@ const NAMES: [&str; 6] = [
 pub struct Found {
     /// `meta.properties`; `None` in a directory that was never used, also where the first start ended while it wrote that file.
     pub meta: Option<MetaProperties>,
-    /// Broker epoch of a valid clean-shutdown marker, which is durably gone by now.
+    /// Broker epoch of a valid clean-shutdown marker.
     pub clean: Option<i64>,
     /// Raw checkpoint of recovery points.
     pub recovery_points: Option<Bytes>,
@@ -89,20 +90,20 @@ enum Step {
         files: Vec<(usize, ReadFile)>,
         contents: [Option<Bytes>; NAMES.len()],
     },
-    RemovingMarker(OpId),
-    SyncingRemoval(OpId),
+    /// Lists the entry at this index, whose name is that of a partition.
+    Probing(OpId, usize),
     Done,
 }
 
 /// The machine that reads a log directory at start.
 ///
-/// The clean marker is removed, and its removal synced, before anything else may be written (catalogue B45): a crash after
-/// the first write must not look like a clean shutdown.
+/// It changes nothing. The caller must durably remove the clean-shutdown marker before it opens a partition.
 #[derive(Debug)]
 pub struct Startup {
     owner: Owner,
     root: FilePath,
-    planted: PlantedSet,
+    /// The first directory that holds a partition's files.
+    partition: Option<String>,
     /// Whether this node is its own whole quorum, and so may have begun its metadata log beside its identity.
     is_alone: bool,
     step: Step,
@@ -115,21 +116,21 @@ impl Startup {
         storage: &mut StorageQueue,
         owner: Owner,
         root: FilePath,
-        planted: PlantedSet,
+        _planted: PlantedSet,
         is_alone: bool,
     ) -> Self {
         let list = storage.submit(owner, FileOp::List { dir: root.clone() });
         Self {
             owner,
             root,
-            planted,
+            partition: None,
             is_alone,
             step: Step::Listing(list),
             found: Found::default(),
         }
     }
 
-    /// Takes a completion; returns what was found once the marker is durably gone.
+    /// Takes a completion; returns what was found once everything is read.
     ///
     /// # Errors
     /// The directory cannot be used, for the reason given.
@@ -141,32 +142,38 @@ impl Startup {
         match &mut self.step {
             Step::Listing(op) if *op == completion.id => self.on_listing(storage, completion),
             Step::Reading { .. } => self.on_read(storage, completion),
-            Step::RemovingMarker(op) if *op == completion.id => {
-                match completion.result {
-                    Ok(_)
-                    | Err(StorageFault {
-                        kind: FaultKind::NotFound,
-                        ..
-                    }) => {}
-                    Err(fault) => return Err(self.fault(files::CLEAN_SHUTDOWN, fault)),
+            Step::Probing(op, at) if *op == completion.id => {
+                let at = *at;
+                // A directory that cannot be listed is somebody else's, or fails again when its partition opens.
+                if matches!(completion.result, Ok(OpResult::Listing(entries)) if entries.iter().any(is_log_file))
+                {
+                    self.partition = Some(self.found.entries[at].name.clone());
+                    return Ok(Some(self.finish()));
                 }
-                let sync = FileOp::Sync {
-                    files: vec![],
-                    dirs: vec![self.root.clone()],
-                };
-                self.step = Step::SyncingRemoval(storage.submit(self.owner, sync));
-                Ok(None)
+                Ok(self.probe_from(storage, at + 1))
             }
-            Step::SyncingRemoval(op) if *op == completion.id => {
-                completion
-                    .result
-                    .map_err(|fault| self.fault(files::CLEAN_SHUTDOWN, fault))?;
-                Ok(Some(self.finish()))
-            }
-            Step::Listing(_) | Step::RemovingMarker(_) | Step::SyncingRemoval(_) | Step::Done => {
-                Ok(None)
-            }
+            Step::Listing(_) | Step::Probing(..) | Step::Done => Ok(None),
         }
+    }
+
+    /// Returns the name of one partition's directory, if there is any. Valid once everything is read.
+    pub(crate) fn partition(&self) -> Option<&str> {
+        self.partition.as_deref()
+    }
+
+    /// Lists the next directory that may be a partition's, or finishes if there is none.
+    fn probe_from(&mut self, storage: &mut StorageQueue, from: usize) -> Option<Found> {
+        let mut entries = self.found.entries.iter().enumerate().skip(from);
+        let Some((at, entry)) = entries.find(|(_, entry)| {
+            entry.kind == EntryKind::Dir
+                && entry.name != METADATA_LOG
+                && names::partition(&entry.name).is_some()
+        }) else {
+            return Some(self.finish());
+        };
+        let dir = self.root.join(&entry.name);
+        self.step = Step::Probing(storage.submit(self.owner, FileOp::List { dir }), at);
+        None
     }
 
     fn on_listing(
@@ -195,7 +202,7 @@ impl Startup {
             })
             .collect();
         if reads.is_empty() {
-            return Ok(Some(self.finish()));
+            return Ok(self.probe_from(storage, 0));
         }
         self.step = Step::Reading {
             files: reads,
@@ -259,18 +266,8 @@ impl Startup {
         self.found.log_starts = log_starts;
         self.found.high_watermarks = high_watermarks;
         self.found.synced_marks = synced_marks;
-        let Some(marker) = marker else {
-            return Ok(Some(self.finish()));
-        };
-        self.found.clean = files::parse_clean_shutdown(&marker);
-        if self.planted.has(Planted::B45) {
-            return Ok(Some(self.finish()));
-        }
-        let remove = FileOp::Remove {
-            path: self.root.join(files::CLEAN_SHUTDOWN),
-        };
-        self.step = Step::RemovingMarker(storage.submit(self.owner, remove));
-        Ok(None)
+        self.found.clean = marker.as_deref().and_then(files::parse_clean_shutdown);
+        Ok(self.probe_from(storage, 0))
     }
 
     /// Returns whether the directory holds nothing that this node, or an earlier one, has put there after `meta.properties`, or

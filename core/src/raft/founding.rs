@@ -73,8 +73,24 @@ impl Raft {
         let Phase::Loading(loading) = &self.phase else {
             return false;
         };
-        let was_synced = loading.mark.is_some() || self.config.recovery_point > 0;
+        let was_synced = loading.mark.is_some()
+            || self.config.recovery_point > 0
+            || self.peers.cluster_data.is_some();
         self.is_only_voter() && !was_synced && !self.config.clean && loading.untried.is_empty()
+    }
+
+    /// Rejects an empty metadata log on a configured voter whose directory has been part of a cluster. It would bootstrap
+    /// another one, in which all its partitions are strays.
+    pub(super) fn check_may_be_empty(&self) -> Result<(), Refusal> {
+        match &self.peers.cluster_data {
+            Some(found) if self.config.voters.get(self.local.key.id).is_some() => {
+                Err(Refusal::LogMissing {
+                    folder: self.folder.clone(),
+                    found: found.clone(),
+                })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Removes such a folder, and the removal is durable before anything takes its place.

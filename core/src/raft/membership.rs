@@ -30,6 +30,8 @@ pub(crate) struct PeerSettings {
     pub(crate) witnesses: Vec<NodeId>,
     /// `controller.quorum.fetch.snapshot.max.bytes`.
     pub(crate) snapshot_chunk_bytes: Option<u32>,
+    /// An entry of the log directory that shows it has been part of a cluster. Such a node never helps to bootstrap one.
+    pub(crate) cluster_data: Option<String>,
 }
 
 /// What this replica knows about its own membership, apart from the voter set.

@@ -46,6 +46,13 @@ pub(super) enum Refusal {
     IdentityLost { folder: FilePath },
 
     #[error(
+        "the metadata log {folder} is missing or empty, but {found} shows that this log directory belongs to a cluster; \
+         restore the metadata log, or set log.dirs to an empty directory to start as a new disk; a directory of Apache Kafka \
+         cannot be used, wherever its metadata.log.dir is"
+    )]
+    LogMissing { folder: FilePath, found: String },
+
+    #[error(
         "voter {node} is recorded with directory id {recorded}, but found {own}: this is another disk; restore the original \
          disk or its meta.properties"
     )]

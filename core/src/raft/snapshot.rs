@@ -63,7 +63,10 @@ impl fmt::Display for SnapshotId {
 /// Returns whether a file is what an interrupted writing or removal of a snapshot leaves behind.
 #[must_use]
 pub(super) fn is_leftover(name: &str) -> bool {
-    name.ends_with(PARTIAL_SUFFIX) || name.ends_with(DELETED_SUFFIX)
+    [PARTIAL_SUFFIX, DELETED_SUFFIX]
+        .iter()
+        .filter_map(|suffix| name.strip_suffix(suffix))
+        .any(|id| SnapshotId::from_file_name(&format!("{id}{SUFFIX}")).is_some())
 }
 
 /// A snapshot, read and checked.

@@ -36,6 +36,8 @@ pub(super) struct Loading {
     pub(super) step: Step,
     /// Leftovers whose names must be free before they are used again.
     removing: Vec<OpId>,
+    /// Leftovers that stay until the directory is known to be this replica's.
+    leftovers: Vec<String>,
     state: Option<ElectionState>,
     /// What is wrong with `quorum-state`.
     state_fault: Option<StateFault>,
@@ -79,6 +81,7 @@ impl Loading {
         Self {
             step: Step::Listing(list),
             removing: Vec::new(),
+            leftovers: Vec::new(),
             state: None,
             state_fault: None,
             mark: None,
@@ -115,10 +118,7 @@ impl Raft {
             loading.removing.swap_remove(at);
             match completion.result {
                 Err(fault) if fault.kind != FaultKind::NotFound => return Err(self.fault(fault)),
-                Ok(_) | Err(_) => {
-                    self.maybe_open_log(cx)?;
-                    self.maybe_finish_loading(cx)?;
-                }
+                Ok(_) | Err(_) => self.maybe_finish_loading(cx)?,
             }
             return Ok(None);
         }
@@ -173,20 +173,20 @@ impl Raft {
             Ok(OpResult::Listing(entries)) => entries,
             Ok(_) => Vec::new(),
             Err(fault) if fault.kind == FaultKind::NotFound => {
+                self.check_may_be_empty()?;
                 self.create(cx);
                 return Ok(());
             }
             Err(fault) => return Err(self.fault(fault)),
         };
         let owner = self.local.owner;
-        let removing = entries
-            .iter()
-            .filter(|entry| is_leftover(&entry.name))
-            .map(|entry| {
-                let path = self.folder.join(&entry.name);
-                cx.storage.submit(owner, FileOp::Remove { path })
-            })
-            .collect();
+        let holds_entries = |entry: &DirEntry| {
+            entry.name.ends_with(SEGMENT) && entry.kind != EntryKind::File { len: 0 }
+        };
+        let snapshots = snapshots_among(&entries);
+        if snapshots.is_empty() && !entries.iter().any(holds_entries) {
+            self.check_may_be_empty()?;
+        }
         let is_there = |name: &str| entries.iter().any(|entry| entry.name == name);
         let mut read = |name: &str, len_max: u32| {
             is_there(name).then(|| {
@@ -197,8 +197,9 @@ impl Raft {
         let state = read(quorum_state::FILE_NAME, quorum_state::FILE_LEN_MAX);
         let mark = read(synced_mark::FILE_NAME, synced_mark::FILE_LEN_MAX);
         if let Phase::Loading(loading) = &mut self.phase {
-            loading.removing = removing;
-            loading.untried = snapshots_among(&entries);
+            let names = entries.iter().map(|entry| &entry.name);
+            loading.leftovers = names.filter(|name| is_leftover(name)).cloned().collect();
+            loading.untried = snapshots;
             loading.has_segments = entries.iter().any(|entry| entry.name.ends_with(SEGMENT));
             loading.step = Step::Reading { state, mark };
         }
@@ -228,9 +229,7 @@ impl Raft {
         }
         let is_left = self.config.is_new_identity || loading.state_fault.is_some() || !is_whole;
         if is_unfounded && is_left {
-            if loading.removing.is_empty() {
-                self.discard(cx);
-            }
+            self.discard(cx);
             return Ok(());
         }
         if let Some(fault) = loading.state_fault {
@@ -238,6 +237,11 @@ impl Raft {
             return Err(Refusal::State { path, fault });
         }
         loading.step = Step::Opening;
+        for name in std::mem::take(&mut loading.leftovers) {
+            let path = self.folder.join(&name);
+            let remove = cx.storage.submit(self.local.owner, FileOp::Remove { path });
+            loading.removing.push(remove);
+        }
         let (mark, has_segments) = (loading.mark, loading.has_segments);
         let snapshot = loading.untried.last().map(|(id, _)| id.end_offset);
         self.sync_root(cx);
@@ -344,7 +348,9 @@ impl Raft {
         self.has_voters |= self.committed_voters.is_some();
         let state = loading.state;
         let is_empty = self.uncommitted.is_empty() && self.committed_voters.is_none();
-        if !is_empty {
+        if is_empty {
+            self.check_may_be_empty()?;
+        } else {
             self.check_state(state, loading.epoch)?;
         }
         self.check_identity(state.and_then(|state| state.voted))?;

@@ -139,7 +139,7 @@ impl Raft {
         } else {
             last >= own
         };
-        let is_founding = last == LogPosition::default();
+        let is_founding = last == LogPosition::default() && self.peers.cluster_data.is_none();
         let is_entitled = (self.has_voters && own.end >= self.membership.history_end)
             || is_founding
             || self.ballot.latest().is_founder;

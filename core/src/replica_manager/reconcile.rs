@@ -141,6 +141,7 @@ impl ReplicaManager {
         if !(is_assigned || is_left_over) || self.slot_of(topic_id, partition_id).is_some() {
             return;
         }
+        self.logs.vacate(env, &name);
         let Some((hint, high_watermark)) = self.logs.claim(&name, topic_id, provenance) else {
             return;
         };

@@ -150,16 +150,17 @@ impl NodeConfig {
         let (node_id, mut voters) = quorum::read(&settings, roles, &mut problems);
         let has_peers = voters.len() != 1 || quorum::bootstrap_servers(&settings).len() > 1;
         let listeners = listeners::read(&settings, roles, has_peers, &mut problems, &mut notes);
+        let log_dirs = log_dirs(&settings, &mut problems, &mut notes);
         if voters.is_empty() {
             voters.extend(quorum::initial_voter(
                 &settings,
                 node_id,
                 &listeners,
+                &log_dirs,
                 &mut problems,
             ));
         }
         note_other_port(node_id, &voters, &listeners, &mut notes);
-        let log_dirs = log_dirs(&settings, &mut problems, &mut notes);
         if !problems.0.is_empty() {
             return Err(SettingsError::Refused(problems));
         }

@@ -1,8 +1,14 @@
 //! Who this node is, what it does, and who votes.
 
-use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
+use std::{
+    net::{IpAddr, ToSocketAddrs, UdpSocket},
+    path::PathBuf,
+};
 
-use seedlog_core::{broker::Voter, client::Address, config::StaticConfig, ids::NodeId};
+use seedlog_core::{
+    broker::Voter, client::Address, config::StaticConfig, ids::NodeId,
+    logdir::files::META_PROPERTIES,
+};
 
 use super::{
     ListenerConfig, Problems, items,
@@ -108,10 +114,27 @@ pub(super) fn initial_voter(
     settings: &StaticConfig,
     node_id: NodeId,
     listeners: &[ListenerConfig],
+    log_dirs: &[PathBuf],
     problems: &mut Problems,
 ) -> Option<Voter> {
     let servers = bootstrap_servers(settings);
-    let is_first = is_here(servers.iter().min()?, listeners);
+    let first = servers.iter().min()?;
+    let is_first = is_here(first, listeners);
+    if is_first && let Some(addresses) = shared_addresses(first, listeners) {
+        // A member of a cluster has its voters in its metadata log.
+        if !log_dirs
+            .iter()
+            .any(|dir| dir.join(META_PROPERTIES).exists())
+        {
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            problems.add(format!(
+                "controller.quorum.bootstrap.servers: {first} resolves to several nodes ({}), each of which would bootstrap \
+                 its own cluster; list every controller by its own name",
+                addresses.join(", ")
+            ));
+        }
+        return None;
+    }
     if is_first && servers.len() == 1 {
         return Some(alone(node_id));
     }
@@ -152,11 +175,36 @@ fn is_other_address(host: &str, bound: &str) -> bool {
     matches!((host.parse::<IpAddr>(), bound.parse::<IpAddr>()), (Ok(host), Ok(bound)) if host != bound && !bound.is_unspecified())
 }
 
-/// Returns whether a host has an address of this machine: only such a one can be bound.
+/// Returns the addresses of a name that stands for other nodes too, as that of a headless service does. One address of each
+/// family is one node.
+fn shared_addresses(server: &str, listeners: &[ListenerConfig]) -> Option<Vec<IpAddr>> {
+    let addresses = resolve(unbracketed(split_host_port(server)?.0));
+    let controllers = listeners.iter().filter(|listener| listener.is_controller());
+    let bound: Vec<IpAddr> = controllers
+        .flat_map(|listener| resolve(unbracketed(&listener.host)))
+        .collect();
+    let is_wildcard = bound.is_empty() || bound.iter().any(IpAddr::is_unspecified);
+    let is_own = |address: &IpAddr| (is_wildcard || bound.contains(address)) && is_local(*address);
+    let has_sibling = |address: &IpAddr| {
+        let mut others = addresses.iter().filter(|other| *other != address);
+        others.any(|other| other.is_ipv4() == address.is_ipv4())
+    };
+    let is_shared = addresses.iter().any(|it| has_sibling(it) && !is_own(it));
+    is_shared.then_some(addresses)
+}
+
 fn is_of_this_machine(host: &str) -> bool {
+    resolve(host).into_iter().any(is_local)
+}
+
+/// Only an address of this machine can be bound.
+fn is_local(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_ok()
+}
+
+fn resolve(host: &str) -> Vec<IpAddr> {
     let found = (host, 0).to_socket_addrs();
-    let mut addresses = found.into_iter().flatten().map(|found| found.ip());
-    addresses.any(|address: IpAddr| UdpSocket::bind((address, 0)).is_ok())
+    found.into_iter().flatten().map(|it| it.ip()).collect()
 }
 
 /// A voter without peers needs no address: nobody dials it.

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs::{self, File, OpenOptions},
     io,
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
     sync::Mutex,
 };
@@ -21,9 +22,19 @@ pub(crate) const LOCK_FILE: &str = ".lock";
 /// A log directory that this process alone uses; released when dropped or when the process ends in any way.
 #[derive(Debug)]
 pub(crate) struct DirLock {
+    /// The lock file, if this start created it and has not succeeded yet. A rejected start leaves nothing behind.
+    created: Option<PathBuf>,
     // Dropped in this order, so that the file is closed before another node opens it.
     _file: File,
     _claim: Claim,
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        if let Some(path) = &self.created {
+            let _ = fs::remove_file(path);
+        }
+    }
 }
 
 /// Canonical paths of the log directories in use by this process.
@@ -104,15 +115,20 @@ impl DirLock {
         };
         // First, because closing any descriptor of the lock file releases this process's lock.
         let claim = Claim::take(dir).map_err(failed)?.ok_or_else(in_use)?;
+        let path = dir.join(LOCK_FILE);
+        let is_new = !path.exists();
         let file = OpenOptions::new()
             .create(true)
             .truncate(false)
             .write(true)
-            .open(dir.join(LOCK_FILE))
+            .open(&path)
             .map_err(failed)?;
         // The kind of lock that Kafka takes.
         match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            // Its last holder removed the file after this process had opened it.
+            Ok(()) if !is_at(&file, &path) => Err(in_use()),
             Ok(()) => Ok(Self {
+                created: is_new.then_some(path),
                 _file: file,
                 _claim: claim,
             }),
@@ -120,6 +136,15 @@ impl DirLock {
             Err(errno) => Err(failed(errno.into())),
         }
     }
+
+    /// Keeps the lock file when the lock is released.
+    pub(crate) fn keep_file(&mut self) {
+        self.created = None;
+    }
+}
+
+fn is_at(file: &File, path: &Path) -> bool {
+    matches!((file.metadata(), fs::metadata(path)), (Ok(open), Ok(named)) if open.ino() == named.ino())
 }
 
 #[cfg(test)]

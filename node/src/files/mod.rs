@@ -83,7 +83,7 @@ pub struct Files {
     reads: TurnReads,
     /// Memory for reads: that of the last one is in the processor's cache, and new memory costs more than the read itself.
     buffers: Buffers,
-    _locks: Vec<DirLock>,
+    locks: Vec<DirLock>,
 }
 
 /// Folders above the log directories that got new entries at the start. Every sync covers them until one that did has succeeded:
@@ -137,7 +137,7 @@ impl Files {
             waiting: Vec::new(),
             reads: TurnReads::default(),
             buffers: Buffers::default(),
-            _locks: locks,
+            locks,
         })
     }
 
@@ -176,7 +176,8 @@ impl Files {
     }
 
     /// Notes that clients depend on this thread from now on.
-    pub(crate) const fn begin_service(&mut self) {
+    pub(crate) fn begin_service(&mut self) {
+        self.locks.iter_mut().for_each(DirLock::keep_file);
         self.is_serving = true;
     }
 

@@ -63,7 +63,7 @@ impl Addresses {
                 Vec::new()
             },
             bootstrap_servers: servers,
-            snapshot_chunk_bytes: None,
+            ..PeerSettings::default()
         }
     }
 

@@ -12,10 +12,10 @@ use crate::{
         event::{LogContext, LogEvent},
         machine::{Log, Pending, State},
         partition_metadata,
-        segment::{FileKind, file_name},
+        segment::{FileKind, file_name, is_log_file},
     },
     planted::Planted,
-    storage::{FileOp, WriteData},
+    storage::{DirEntry, EntryKind, FileOp, WriteData},
 };
 
 use super::{Recovery, Refusal, Slot, Step};
@@ -163,7 +163,13 @@ impl Log {
                 .plan
                 .segments
                 .iter()
-                .all(|segment| segment.log == 0),
+                .all(|segment| segment.log == 0)
+                && recovery.listing.iter().all(is_disposable),
         });
     }
+}
+
+/// Returns whether an entry holds nothing that a user could miss: it is empty, or a log's own file.
+fn is_disposable(entry: &DirEntry) -> bool {
+    entry.kind == EntryKind::File { len: 0 } || is_log_file(entry)
 }

@@ -4,21 +4,28 @@
 //! then a folder is found that no committed partition owns, or that bears another topic's id. As in Kafka it is put aside as
 //! `<topic>-<partition>.<id>-stray`, for its owner to remove, and never served, extended or deleted. A new partition of that name waits
 //! until the old folder is durably out of the way and no checkpoint speaks of it any more ([`StaleNames`](super::StaleNames)).
+//!
+//! A name alone proves nothing: `backup-2024` may be the operator's. A directory is renamed only if a checkpoint or its
+//! `partition.metadata` shows that it is a partition's, or when a new partition needs its name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Env, LogManager, random_id};
 use crate::{
     event::Event,
-    ids::{TopicName, TopicPartition, Uuid},
-    log::folder_name,
+    ids::{TopicPartition, Uuid},
+    log::{folder_name, partition_metadata},
+    logdir::names,
     replication::{ForeignFolder, Partitions},
     storage::{
         Completion, EntryKind, FULL_DISK_PAUSE_MS, FaultKind, FileOp, FilePath, OpId, Owner,
-        StorageFault, StorageQueue,
+        ReadFile, ReadProgress, StorageFault, StorageQueue,
     },
     time::Instant,
 };
+
+/// A larger `partition.metadata` is not valid.
+const METADATA_BYTES_MAX: u32 = 4096;
 
 /// A folder on its way out.
 #[derive(Clone, Debug)]
@@ -41,6 +48,10 @@ pub(super) struct Leftovers {
     /// Not renamed for want of space.
     waiting: Vec<Move>,
     retry_at: Option<Instant>,
+    /// Directories that have the name of a partition, and are not known to be one.
+    unknown: BTreeSet<TopicPartition>,
+    /// Reads the `partition.metadata` of one of them, in the order of their names.
+    probe: Option<(TopicPartition, ReadFile)>,
 }
 
 impl Leftovers {
@@ -54,7 +65,9 @@ impl Leftovers {
 
     /// Returns whether a completion belongs here.
     pub(super) fn awaits(&self, id: OpId) -> bool {
-        self.moving.contains_key(&id) || matches!(self.syncing, Some((sync, _)) if sync == id)
+        self.moving.contains_key(&id)
+            || matches!(self.syncing, Some((sync, _)) if sync == id)
+            || self.probe.as_ref().is_some_and(|(_, read)| read.awaits(id))
     }
 
     /// Takes a completion; returns the names that are durably free now.
@@ -121,38 +134,64 @@ impl LogManager {
         env: &mut Env<'_>,
         partitions: &Partitions,
     ) {
-        for name in std::mem::take(&mut self.checkpointed).into_keys() {
-            if !self.is_owned(partitions, &name) {
+        let checkpointed = std::mem::take(&mut self.checkpointed);
+        for name in checkpointed.keys() {
+            if !self.is_owned(partitions, name) {
                 self.stale_names.add(name.clone());
-                self.stale_names.unlinked(&name);
+                self.stale_names.unlinked(name);
             }
         }
         for entry in std::mem::take(&mut self.found.entries) {
-            if entry.kind != EntryKind::Dir || entry.name.ends_with("-stray") {
+            if entry.kind != EntryKind::Dir {
                 continue;
             }
-            if entry.name.ends_with("-delete") {
+            if names::is_deleted_partition(&entry.name) {
                 let dir = self.root.join(&entry.name);
                 env.io
                     .storage
                     .submit(Owner::NOBODY, FileOp::RemoveDir { dir });
-                continue;
-            }
-            let Some((topic, partition)) = entry.name.rsplit_once('-') else {
-                continue;
-            };
-            let Ok(partition) = partition.parse::<i32>() else {
-                continue;
-            };
-            let name = TopicPartition {
-                topic: TopicName::new(topic),
-                partition,
-            };
-            if !self.is_owned(partitions, &name) {
-                self.stale_names.add(name.clone());
-                self.put_aside(env, name, None, false);
+            } else if let Some(name) = names::partition(&entry.name)
+                && !self.is_owned(partitions, &name)
+            {
+                self.leftovers.unknown.insert(name.clone());
+                if checkpointed.contains_key(&name) {
+                    self.vacate(env, &name);
+                }
             }
         }
+        self.probe(env, self.leftovers.unknown.first().cloned());
+    }
+
+    /// Renames the unowned directory of this name, if there is one. A new partition must not adopt it: deleting the topic
+    /// would erase its files.
+    pub(in crate::replica_manager) fn vacate(&mut self, env: &mut Env<'_>, name: &TopicPartition) {
+        if self.leftovers.unknown.remove(name) {
+            self.stale_names.add(name.clone());
+            self.put_aside(env, name.clone(), None, false);
+        }
+    }
+
+    fn probe(&mut self, env: &mut Env<'_>, name: Option<TopicPartition>) {
+        self.leftovers.probe = name.map(|name| {
+            let dir = self.root.join(&name.to_string());
+            let path = dir.join(partition_metadata::FILE_NAME);
+            let read = ReadFile::start(env.io.storage, super::LOG_DIR, path, METADATA_BYTES_MAX);
+            (name, read)
+        });
+    }
+
+    fn on_probed(&mut self, env: &mut Env<'_>, name: &TopicPartition, topic_id: Option<Uuid>) {
+        // A partition of a live topic under another name is a copy that somebody made.
+        let is_stray = topic_id.is_some_and(|id| {
+            env.cluster().image().topic_by_id(id).is_none_or(|topic| {
+                *topic.name() == name.topic && topic.partition(name.partition).is_some()
+            })
+        });
+        if is_stray {
+            self.vacate(env, name);
+        }
+        let next = self.leftovers.unknown.range(name..).find(|it| *it != name);
+        self.probe(env, next.cloned());
     }
 
     fn is_owned(&self, partitions: &Partitions, name: &TopicPartition) -> bool {
@@ -208,6 +247,17 @@ impl LogManager {
     }
 
     pub(super) fn on_leftover_completion(&mut self, env: &mut Env<'_>, completion: Completion) {
+        if let Some((name, read)) = &mut self.leftovers.probe
+            && read.awaits(completion.id)
+        {
+            let topic_id = match read.on_completion(env.io.storage, completion) {
+                Ok(ReadProgress::Pending) => return,
+                Ok(ReadProgress::Content(text)) => partition_metadata::parse(&text),
+                Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
+            };
+            let name = name.clone();
+            return self.on_probed(env, &name, topic_id);
+        }
         let now = env.io.now.instant;
         match self
             .leftovers

@@ -8,7 +8,10 @@ use super::{Env, Housekeeping, LogManager, metadata_log};
 use crate::{
     ids::{Offset, TopicPartition, Uuid},
     log::{OpenHint, checkpoint},
-    logdir::{CheckpointKind, Found, files::MetaProperties},
+    logdir::{
+        CheckpointKind, Found, MarkerRemoval,
+        files::{self, MetaProperties},
+    },
     replica_manager::Provenance,
     replication::Partitions,
     storage::StorageQueue,
@@ -85,6 +88,13 @@ impl LogManager {
     /// Returns the broker epoch in the clean-shutdown marker found at startup.
     pub(crate) const fn clean_epoch(&self) -> Option<i64> {
         self.found.clean
+    }
+
+    /// Starts to remove the clean-shutdown marker, valid or not, if one was found.
+    pub(crate) fn remove_marker(&self, storage: &mut StorageQueue) -> Option<MarkerRemoval> {
+        self.found
+            .has(files::CLEAN_SHUTDOWN)
+            .then(|| MarkerRemoval::start(storage, super::LOG_DIR, self.root.clone()))
     }
 
     pub(crate) fn metadata_recovery_point(&self) -> Offset {

@@ -1,0 +1,61 @@
+//! Recognises the directory names that Seedlog writes. A log directory may hold anything else as well.
+
+use crate::ids::{TopicName, TopicPartition};
+
+/// The directory of the metadata log.
+pub(crate) const METADATA_LOG: &str = "__cluster_metadata-0";
+
+/// Parses `TOPIC-PARTITION`, in exactly the spelling that a partition's directory has.
+pub(crate) fn partition(name: &str) -> Option<TopicPartition> {
+    let (topic, digits) = name.rsplit_once('-')?;
+    let partition: i32 = digits.parse().ok()?;
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    let is_topic = !topic.is_empty() && topic.bytes().all(is_legal);
+    (is_topic && partition.to_string() == digits).then(|| TopicPartition {
+        topic: TopicName::new(topic),
+        partition,
+    })
+}
+
+/// Returns whether a name is `TOPIC-PARTITION.ID-delete`, with an id of 32 hexadecimal digits.
+pub(crate) fn is_deleted_partition(name: &str) -> bool {
+    let is_hex = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    name.strip_suffix("-delete")
+        .and_then(|name| name.rsplit_once('.'))
+        .is_some_and(|(name, id)| {
+            id.len() == 32 && id.bytes().all(is_hex) && partition(name).is_some()
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ids::Uuid, log::folder_name};
+
+    #[test]
+    fn only_the_canonical_spelling_names_a_partition() {
+        for name in ["orders-0", "a.b_c-d-2024", "--1"] {
+            assert_eq!(partition(name).unwrap().to_string(), name);
+        }
+        for name in ["orders", "-1", "orders-01", "orders-+1", "my orders-1"] {
+            assert_eq!(partition(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn only_a_generated_name_marks_a_directory_for_deletion() {
+        for topic in ["orders".to_owned(), "t".repeat(249)] {
+            let name = partition(&format!("{topic}-7")).unwrap();
+            let generated = |suffix| folder_name(&name, Uuid([0xab; 16]), suffix);
+            assert!(is_deleted_partition(&generated("delete")));
+            assert!(!is_deleted_partition(&generated("stray")));
+        }
+        for name in [
+            "backup-do-not-delete",
+            "orders-0.old-delete",
+            "orders-0-delete",
+        ] {
+            assert!(!is_deleted_partition(name), "{name}");
+        }
+    }
+}
