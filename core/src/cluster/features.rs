@@ -185,7 +185,7 @@ fn is_outdated(image: &MetadataImage) -> bool {
 }
 
 /// Turns automatic balancing on in a new cluster whose first records enable it. An upgraded cluster opts in.
-fn enable_balancer(records: &mut Vec<Record>) {
+pub(super) fn enable_balancer(records: &mut Vec<Record>) {
     let goals = Record::from(BalancingV1 {
         is_automatic: true,
         ..BalancingV1::default()

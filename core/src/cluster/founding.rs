@@ -115,6 +115,10 @@ pub(super) fn first_records(config: &ClusterConfig<'_>, founding_id: Uuid) -> Ve
     for (user, scram, credential) in initial_users(&config.broker.properties, config.seed) {
         records.push(ScramCredentialV1::new(user, scram.code(), credential).into());
     }
+    // With other voters the feature levels, and so the balancer, depend on their releases.
+    if config.broker.is_alone() {
+        super::features::enable_balancer(&mut records);
+    }
     records
 }
 

@@ -25,6 +25,7 @@ mod voter_request;
 
 pub(crate) use self::{
     any_request::{AnyReply, AnyRequest},
+    balancer::internal_partitions_to_grow,
     features::Capability,
     log_report::LogReport,
     placement_request::PlacementRequest,

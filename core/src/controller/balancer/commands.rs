@@ -26,7 +26,7 @@ impl Balancer {
         let (include_manual, dry_run) = match command {
             BalanceCommand::Status => {
                 if self.plan.is_none() {
-                    self.plan = Some(Plan::new(image, &goals, false));
+                    self.plan = Some(Plan::new(image, context, &goals, false));
                 }
                 return Ok(Decision::answer(self.status(image)));
             }
@@ -74,7 +74,7 @@ impl Balancer {
                 });
             }
         };
-        let plan = Plan::new(image, &goals, include_manual);
+        let plan = Plan::new(image, context, &goals, include_manual);
         if let Some(obstacle) = plan.obstacle {
             return Err(obstacle);
         }

@@ -158,6 +158,30 @@ impl<'racks> Layout<'racks> {
         stranded
     }
 
+    /// Adds replicas to the movable partitions of some topics, until they have the given number.
+    pub(super) fn grow(&mut self, factors: &BTreeMap<Uuid, usize>) {
+        for at in 0..self.assignments.len() {
+            let Assignment {
+                key: (topic, _),
+                is_movable,
+                ..
+            } = self.assignments[at];
+            let factor = factors.get(&topic).filter(|_| is_movable);
+            for _ in self.assignments[at].to.len()..factor.copied().unwrap_or(0) {
+                let free = self
+                    .brokers
+                    .iter()
+                    .filter(|id| !self.assignments[at].to.contains(id));
+                let best =
+                    free.min_by_key(|id| (self.rack_mates(at, **id, **id), self.replicas.of(**id)));
+                if let Some(&broker) = best {
+                    self.assignments[at].to.push(broker);
+                    self.replicas.add(broker, topic, 1);
+                }
+            }
+        }
+    }
+
     /// Moves replicas from the fullest to the emptiest broker until no allowed move narrows a gap.
     pub(super) fn level_replicas(&mut self) {
         let mut hosted: BTreeMap<NodeId, VecDeque<usize>> = BTreeMap::new();

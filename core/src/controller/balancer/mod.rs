@@ -4,6 +4,7 @@
 //! The balancer runs after metadata changes and has no timer while it has nothing to do.
 
 mod commands;
+mod growth;
 mod layout;
 mod plan;
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::growth::internal_partitions_to_grow;
 use self::plan::Plan;
 use super::{
     Capability,
@@ -40,6 +42,8 @@ pub(super) struct Balancer {
     changed: BTreeSet<(Uuid, i32)>,
     /// Brokers that registered for the first time in this turn.
     registered: Vec<NodeId>,
+    /// Whether the internal topics may have become able to grow, without a new broker: their factor is read from a file.
+    may_grow: bool,
     /// `None` once the goals have changed.
     plan: Option<Plan>,
     /// Whether the image changed in a way that may give a step something to do.
@@ -54,6 +58,7 @@ impl Balancer {
         Self {
             changed: image.reassignments().map(|(key, _)| key).collect(),
             is_dirty: true,
+            may_grow: true,
             ..Self::default()
         }
     }
@@ -61,6 +66,8 @@ impl Balancer {
     /// Notes a record that is about to be replayed into `image`.
     pub(super) fn observe(&mut self, image: &MetadataImage, record: &Record) {
         let goals = image.balancing();
+        self.may_grow |=
+            matches!(record, Record::BrokerRegistrationChange(it) if it.fenced == Some(false));
         match record {
             Record::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
@@ -119,11 +126,20 @@ impl Balancer {
         if !self.changed.is_empty() {
             let keys = std::iter::from_fn(|| self.changed.pop_first());
             records = complete_reassignments(image, context, keys.take(SLICE_PARTITIONS_MAX));
+            records.extend(growth::raise_min_isr(
+                image,
+                &context.layers(image),
+                &records,
+            ));
         }
         if !self.registered.is_empty() {
             let mut goals = image.balancing().clone();
             goals.joining = without(&goals.joining, &self.registered);
             goals.joining.append(&mut self.registered);
+            records.push(goals.into());
+        } else if std::mem::take(&mut self.may_grow) && should_grow(image, context) {
+            let mut goals = image.balancing().clone();
+            begin_rebalance(image, &mut goals);
             records.push(goals.into());
         }
         records
@@ -163,7 +179,7 @@ impl Balancer {
                 .any(|(_, partition)| awaited_broker(image, partition).is_none())
         };
         if records.is_empty() && !self.is_done(&goals) && (self.plan.is_none() || !is_moving()) {
-            let plan = Plan::new(image, &goals, false);
+            let plan = Plan::new(image, context, &goals, false);
             if goals.is_rebalancing
                 && plan.moves.is_empty()
                 && moves_in_progress(image).next().is_none()
@@ -257,6 +273,15 @@ impl Balancer {
         }
         retired
     }
+}
+
+fn should_grow(image: &MetadataImage, context: &DecisionContext<'_>) -> bool {
+    let brokers = image.brokers().keys();
+    let usable = brokers.filter(|id| is_active(image, **id) && !image.is_draining(**id));
+    image.supports(Capability::Reassignment)
+        && !image.balancing().is_rebalancing
+        && is_automatic(image, context)
+        && growth::count_short(image, &context.layers(image), usable.count()) > 0
 }
 
 fn begin_rebalance(image: &MetadataImage, goals: &mut BalancingV1) {

@@ -1,12 +1,13 @@
 //! The moves that lead from the image to the balancer's goals.
 
 use super::{
-    is_active,
+    growth, is_active,
     layout::{Assignment, Layout},
     name,
 };
 use crate::{
     controller::{
+        decide::DecisionContext,
         image::{MetadataImage, NO_LEADER},
         records::BalancingV1,
     },
@@ -25,7 +26,12 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Plans as if the reassignments in progress had completed.
-    pub(super) fn new(image: &MetadataImage, goals: &BalancingV1, include_manual: bool) -> Self {
+    pub(super) fn new(
+        image: &MetadataImage,
+        context: &DecisionContext<'_>,
+        goals: &BalancingV1,
+        include_manual: bool,
+    ) -> Self {
         let mut plan = Self {
             drained: goals.draining.clone(),
             ..Self::default()
@@ -74,6 +80,7 @@ impl Plan {
                 ));
             }
         }
+        layout.grow(&growth::wanted_factors(image, &context.layers(image), left));
         layout.level_replicas();
         layout.level_leaders();
         plan.moves = layout.into_moves();
