@@ -136,6 +136,7 @@ planted! {
     B135 "session-skips-acls" "An incremental fetch reads the partitions of its session without checking ACLs.",
     B150 "election-awaits-dead-replica" "After an outage, a partition stays leaderless until every former ISR member is back.",
     B151 "last-leader-wins" "After an outage, the last leader is elected without comparing logs, and its followers erase what it lacks.",
+    B160 "stalled-disk-ignored" "A node whose disk hangs keeps its leaderships and its place in the ISR.",
 }
 
 /// The bugs switched on in one broker.

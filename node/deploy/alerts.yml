@@ -20,6 +20,12 @@ groups:
       - alert: SeedlogUnderReplicated
         expr: max(seedlog_cluster_under_replicated_partitions) > 0
         for: 10m
+      - alert: SeedlogDiskStalled
+        expr: seedlog_disk_stalled == 1
+        for: 1m
+      - alert: SeedlogInternalTopicsNotGrown
+        expr: max(seedlog_cluster_internal_partitions_to_grow) > 0
+        for: 10m
       - alert: SeedlogDiskAlmostFull
         expr: seedlog_disk_usable_bytes / seedlog_disk_total_bytes < 0.1
         for: 5m

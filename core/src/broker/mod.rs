@@ -20,6 +20,7 @@
 
 mod configs;
 mod coordinating;
+mod disk_watch;
 mod joining;
 mod link_logins;
 mod links;
@@ -71,6 +72,9 @@ pub struct Broker {
     cluster: Option<Box<Cluster>>,
     links: Links,
     liveness: liveness::Liveness,
+    disk: disk_watch::DiskWatch,
+    /// Whether clients are turned away because the disk is stalled.
+    is_withdrawn: bool,
     frontend: Frontend,
     replicas: ReplicaManager,
     coordinators: Coordinators,
@@ -136,6 +140,8 @@ impl Broker {
             stage: Stage::Reading(Box::new(startup)),
             cluster: None,
             liveness: liveness::Liveness::default(),
+            disk: disk_watch::DiskWatch::new(&Layers::new(&fixed, &none, &none)),
+            is_withdrawn: false,
             frontend: Frontend::new(
                 &fixed,
                 memory,
@@ -192,6 +198,7 @@ impl Broker {
             self.cluster.as_ref().and_then(|cluster| cluster.deadline()),
             self.links.deadline(),
             self.liveness.deadline(),
+            self.disk.deadline(),
             stopping,
         ];
         deadlines.into_iter().flatten().min()
@@ -242,12 +249,6 @@ impl Broker {
         let (replicas, mut env) = self.replicas();
         replicas.end_turn(&mut env);
         self.step_stopping();
-    }
-
-    fn hand_out_storage(&mut self) {
-        while let Some(op) = self.storage.pop() {
-            self.outputs.push_back(Output::Storage(op));
-        }
     }
 
     /// Gives up: says why, once, and does nothing any more.

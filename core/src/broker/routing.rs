@@ -21,6 +21,11 @@ impl Broker {
             Input::Frame { connection, bytes } if connection.is_dialled() => {
                 self.links.on_frame(self.now.instant, connection, &bytes);
             }
+            Input::Frame { connection, .. }
+                if self.is_withdrawn && self.frontend.kind(connection) == Listener::Broker =>
+            {
+                self.disconnect(connection);
+            }
             Input::Frame { connection, bytes } => {
                 self.frontend.on_frame(connection, bytes, &mut self.outputs);
             }
@@ -63,6 +68,7 @@ impl Broker {
     }
 
     fn route_completion(&mut self, completion: Completion) {
+        self.disk.on_completed(completion.id);
         match completion.id.owner {
             Owner::NOBODY => {}
             RAFT => self.on_raft_completion(completion),
@@ -90,6 +96,7 @@ impl Broker {
     }
 
     fn on_timeout(&mut self) {
+        self.watch_disk();
         let (replicas, mut env) = self.replicas();
         replicas.on_timeout(&mut env);
         self.with_frontend(|frontend, services| frontend.on_timeout(services));

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use super::{Broker, Stage};
 use crate::{
-    controller::image::{BrokerImage, TopicImage},
+    controller::{
+        image::{BrokerImage, TopicImage},
+        internal_partitions_to_grow,
+    },
     coordinator::GroupSummary,
     ids::{NodeId, Offset, TopicPartition},
     raft::RaftProbe,
@@ -24,7 +27,7 @@ pub struct Status {
     pub cluster_id: Option<String>,
     /// See [`Broker::is_ready`].
     pub is_ready: bool,
-    /// This node's replica of the metadata log.
+    /// This node's replica of the metadata log. It names only a leader that has been heard from lately.
     pub quorum: RaftProbe,
     /// The voters. The quorum leader also knows the log end of each one that has fetched from it.
     pub voters: Vec<(NodeId, Option<Offset>)>,
@@ -40,6 +43,10 @@ pub struct Status {
     pub groups: Vec<GroupSummary>,
     /// The number of further groups, which exceed the snapshot's size limit.
     pub groups_omitted: usize,
+    /// Whether this node's disk has stopped completing operations.
+    pub is_disk_stalled: bool,
+    /// The partitions of internal topics that have fewer replicas than configured, although there are brokers for more.
+    pub internal_partitions_to_grow: usize,
 }
 
 /// A local replica. Its offsets and size are valid only if its state is [`PartitionState::Open`].
@@ -74,8 +81,9 @@ impl Broker {
                 .image()
                 .broker(self.config.node_id)
                 .is_some_and(BrokerImage::is_active)
+                && !self.is_withdrawn
         } else {
-            cluster.raft().leader_id().is_some()
+            cluster.raft().live_leader().is_some()
         }
     }
 
@@ -114,7 +122,10 @@ impl Broker {
             node_id: self.config.node_id,
             cluster_id: image.cluster_id().map(str::to_owned),
             is_ready: self.is_ready(),
-            quorum: raft.probe(),
+            quorum: RaftProbe {
+                leader: raft.live_leader(),
+                ..raft.probe()
+            },
             voters: raft
                 .voters()
                 .iter()
@@ -132,6 +143,8 @@ impl Broker {
                 .collect(),
             groups,
             groups_omitted,
+            is_disk_stalled: self.disk.is_stalled(),
+            internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
         })
     }
 }

@@ -211,7 +211,7 @@ impl Cluster {
             }
             (Purpose::Heartbeat, AnyReply::Public(ControllerReply::BrokerHeartbeat(reply))) => {
                 let registration = self.registration.as_mut();
-                if registration.is_some_and(|known| known.on_heartbeat(&reply)) {
+                if registration.is_some_and(|known| known.on_heartbeat(now.instant, &reply)) {
                     self.events.push_back(ClusterEvent::MayStop);
                 }
             }

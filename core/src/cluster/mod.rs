@@ -14,6 +14,7 @@ mod errands;
 mod failures;
 mod features;
 mod founding;
+mod health;
 mod quorum;
 mod quorum_wire;
 mod registration;
@@ -62,10 +63,9 @@ use crate::{
         ErrorCode,
         messages::{
             AlterPartitionRequestData, DescribeConfigsRequestData, DescribeConfigsResponseData,
-            DescribeQuorumRequestData, DescribeQuorumResponseData,
         },
     },
-    raft::{AppendError, LocalReplica, Raft, RaftContext, ReplicaKey, wire},
+    raft::{AppendError, LocalReplica, Raft, RaftContext, ReplicaKey},
     request::{Call, RequestContext},
     storage::{Completion, LogDirId, StorageQueue},
     time::{Instant, Now},
@@ -378,20 +378,6 @@ impl Cluster {
     /// Returns this node's replica of the metadata log.
     pub(crate) const fn raft(&self) -> &Raft {
         &self.raft
-    }
-
-    /// Describes the quorum as this replica sees it, which only its leader can do.
-    pub(crate) fn describe_quorum(
-        &self,
-        now: Now,
-        request: &DescribeQuorumRequestData,
-        version: i16,
-    ) -> DescribeQuorumResponseData {
-        if !wire::asks_for_metadata_quorum(request) {
-            return wire::unknown_quorum(request);
-        }
-        let description = self.raft.describe_quorum(now.wall);
-        wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version)
     }
 
     pub(crate) fn describe_configs(

@@ -13,7 +13,7 @@ use crate::{
     },
     ids::{NodeId, Uuid},
     protocol::{
-        ErrorCode, KafkaString,
+        ErrorCode, KafkaString, health,
         messages::registration::{Feature, Listener},
     },
     security::SecurityProtocol,
@@ -48,6 +48,9 @@ pub(super) struct Registration {
     heartbeat_due: Option<Instant>,
     wants_shut_down: bool,
     may_stop: bool,
+    is_disk_stalled: bool,
+    /// When the controller last said that this broker is unfenced; `None` once it has said otherwise.
+    unfenced_at: Option<Instant>,
 }
 
 /// What the metadata says of this broker's registration now that it did not say before.
@@ -105,6 +108,8 @@ impl Registration {
             heartbeat_due: None,
             wants_shut_down: false,
             may_stop: false,
+            is_disk_stalled: false,
+            unfenced_at: None,
         }
     }
 
@@ -204,17 +209,41 @@ impl Registration {
     ) -> Option<BrokerHeartbeatRequestData> {
         let broker_epoch = self.epoch?;
         self.heartbeat_due = Some(due);
-        Some(BrokerHeartbeatRequestData {
+        let mut request = BrokerHeartbeatRequestData {
             broker_id: self.node_id.0,
             broker_epoch,
             current_metadata_offset: read,
             want_shut_down: self.wants_shut_down,
             ..BrokerHeartbeatRequestData::default()
-        })
+        };
+        if self.is_disk_stalled {
+            health::report_stalled_disk(&mut request);
+        }
+        Some(request)
+    }
+
+    /// A change is reported at once.
+    pub(super) const fn set_disk_stalled(&mut self, now: Instant, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_disk_stalled, is_stalled) != is_stalled {
+            self.heartbeat_due = Some(now);
+        }
+    }
+
+    /// A stalled node cannot replay the metadata log, so this goes by heartbeat responses.
+    pub(super) fn is_stalled_and_fenced(&self, now: Instant, session_ms: u64) -> bool {
+        self.is_disk_stalled
+            && self
+                .unfenced_at
+                .is_none_or(|at| at.plus_millis(session_ms) <= now)
     }
 
     /// Takes a heartbeat's answer; returns true when this broker may stop, as it wanted.
-    pub(super) fn on_heartbeat(&mut self, answer: &BrokerHeartbeatResponseData) -> bool {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        now: Instant,
+        answer: &BrokerHeartbeatResponseData,
+    ) -> bool {
+        self.unfenced_at = (!answer.is_fenced).then_some(now);
         let may_stop = self.wants_shut_down && answer.error_code == 0 && answer.should_shut_down;
         let is_news = may_stop && !self.may_stop;
         self.may_stop |= may_stop;

@@ -31,6 +31,8 @@ struct Session {
     metadata_offset: Offset,
     /// The last record of its controlled shutdown, once its partitions are moved.
     shutdown_offset: Option<Offset>,
+    /// Whether the last heartbeat reported a stalled disk.
+    is_disk_stalled: bool,
 }
 
 /// The sessions of all brokers, fenced ones too: a second process under one id must not register while the first lives.
@@ -71,6 +73,7 @@ impl Sessions {
             is_inherited: false,
             metadata_offset,
             shutdown_offset,
+            is_disk_stalled: false,
         };
         self.by_broker.insert(broker, session);
     }
@@ -100,6 +103,18 @@ impl Sessions {
         self.by_broker
             .get(&broker)
             .is_some_and(|session| session.is_inherited)
+    }
+
+    /// Notes a stalled disk, until the next heartbeat.
+    pub(super) fn stall(&mut self, broker: NodeId) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.is_disk_stalled = true;
+        }
+    }
+
+    pub(super) fn stalled_disks(&self) -> Vec<NodeId> {
+        let stalled = self.by_broker.iter().filter(|(_, it)| it.is_disk_stalled);
+        stalled.map(|(broker, _)| *broker).collect()
     }
 
     /// Forgets a broker.

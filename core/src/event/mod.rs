@@ -470,4 +470,11 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
+    /// The disk has stopped completing operations. The node gives up the leaderships that another can take.
+    DiskStalled {
+        /// How long the oldest operation has waited.
+        waited_ms: u64,
+    },
+    /// A stalled disk completes operations again.
+    DiskRecovered,
 }

@@ -348,7 +348,7 @@ impl Frontend {
     }
 
     /// Returns whom the listener that accepted a connection serves.
-    fn kind(&self, connection: ConnectionId) -> Listener {
+    pub(crate) fn kind(&self, connection: ConnectionId) -> Listener {
         self.listener(connection)
             .map_or(Listener::Broker, |listener| listener.kind)
     }
@@ -448,6 +448,17 @@ impl Frontend {
             connection,
             reason,
         }));
+        self.disconnect(connection, outputs);
+    }
+
+    /// Lists the connections of all listeners but the controllers'.
+    pub(crate) fn client_connections(&self) -> Vec<ConnectionId> {
+        let all = self.connections.ids().into_iter();
+        all.filter(|id| self.kind(*id) == Listener::Broker)
+            .collect()
+    }
+
+    pub(crate) fn disconnect(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.connections.close(connection, outputs);
         self.opening.on_closed(connection);
         self.fetches.on_closed(connection);

@@ -177,18 +177,18 @@ impl BalanceReport {
     }
 }
 
-fn tagged(data: Vec<u8>) -> Vec<RawTaggedField> {
+pub(super) fn tagged(data: Vec<u8>) -> Vec<RawTaggedField> {
     vec![RawTaggedField {
         tag: TAG,
         data: data.into(),
     }]
 }
 
-fn untagged(fields: &[RawTaggedField]) -> Option<Bytes> {
+pub(super) fn untagged(fields: &[RawTaggedField]) -> Option<Bytes> {
     Some(fields.iter().find(|field| field.tag == TAG)?.data.clone())
 }
 
-fn put_count(data: &mut Vec<u8>, count: usize) {
+pub(super) fn put_count(data: &mut Vec<u8>, count: usize) {
     data.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
 }
 
@@ -197,14 +197,14 @@ fn put_text(data: &mut Vec<u8>, text: &str) {
     data.put_slice(text.as_bytes());
 }
 
-fn put_brokers(data: &mut Vec<u8>, brokers: &[NodeId]) {
+pub(super) fn put_brokers(data: &mut Vec<u8>, brokers: &[NodeId]) {
     put_count(data, brokers.len());
     for broker in brokers {
         data.put_i32(broker.0);
     }
 }
 
-fn count(data: &mut Bytes) -> Option<usize> {
+pub(super) fn count(data: &mut Bytes) -> Option<usize> {
     data.try_get_u32().ok()?.try_into().ok()
 }
 
@@ -213,7 +213,7 @@ fn text(data: &mut Bytes) -> Option<String> {
     String::from_utf8(data.split_to(length).to_vec()).ok()
 }
 
-fn brokers(data: &mut Bytes) -> Option<Vec<NodeId>> {
+pub(super) fn brokers(data: &mut Bytes) -> Option<Vec<NodeId>> {
     (0..count(data)?)
         .map(|_| data.try_get_i32().ok().map(NodeId))
         .collect()

@@ -35,6 +35,7 @@ mod few;
 mod frame;
 mod gate;
 mod header;
+pub mod health;
 pub mod messages;
 mod produce_request;
 mod produce_response;

@@ -68,6 +68,10 @@ impl Raft {
             self.enter(cx, Role::Observer { leader: None });
             return Ok(());
         }
+        if self.is_disk_stalled && !self.is_only_voter() {
+            self.await_disk(cx);
+            return Ok(());
+        }
         let leader = self.role.leader(self.local.key.id);
         if cx.planted.has(Planted::B24) {
             let forgotten = ElectionState {

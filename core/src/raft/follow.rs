@@ -58,7 +58,7 @@ impl Raft {
     }
 
     /// Returns whether a fetch may leave: it promises that all of the log is durable here, and that the epoch is.
-    fn may_promise(&self, cx: &RaftContext<'_>) -> bool {
+    pub(super) fn may_promise(&self, cx: &RaftContext<'_>) -> bool {
         let durable_end = if cx.planted.has(Planted::B33) {
             self.log.written_end()
         } else {

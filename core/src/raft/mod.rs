@@ -88,6 +88,7 @@ mod role;
 mod serve;
 mod snapshot;
 mod snapshots;
+mod stall;
 mod startup;
 mod succession;
 mod suspicion;
@@ -142,6 +143,7 @@ pub struct Raft {
     folder: FilePath,
     phase: Phase,
     is_closing: bool,
+    is_disk_stalled: bool,
     /// Until when a close waits for the voters to hear that this leader leads no more.
     close_by: Option<Instant>,
     is_log_closed: bool,
@@ -229,6 +231,7 @@ impl Raft {
             folder,
             phase: Phase::New,
             is_closing: false,
+            is_disk_stalled: false,
             close_by: None,
             is_log_closed: false,
             root_sync: None,

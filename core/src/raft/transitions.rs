@@ -204,6 +204,11 @@ impl Raft {
                 self.enter(cx, role);
                 Ok(())
             }
+            // It could not fetch, and could not look for the leader either.
+            Role::Observer { .. } if !self.may_promise(cx) => {
+                self.await_disk(cx);
+                Ok(())
+            }
             Role::Observer { .. } => {
                 self.enter(cx, Role::Observer { leader: None });
                 Ok(())

@@ -244,6 +244,11 @@ pub(super) struct Session<'a> {
 }
 
 impl Session<'_> {
+    /// Returns the problems that the last DescribeQuorum response reported.
+    pub(super) fn health(&self) -> &seedlog_core::protocol::health::HealthReport {
+        self.driver.machine().health()
+    }
+
     /// Makes a call of the admin client.
     pub(super) async fn call(&mut self, call: AdminCall) -> Result<Told, CommandError> {
         let is_order = is_order(&call);

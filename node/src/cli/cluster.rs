@@ -14,6 +14,7 @@ use seedlog_core::{
         PartitionMetadata, QuorumReplica, QuorumStatus,
     },
     ids::{NodeId, TopicName},
+    protocol::health::HealthReport,
     time::Timestamp,
 };
 use serde_json::Value;
@@ -56,7 +57,7 @@ pub(super) enum ClusterCommand {
 /// Options of `seedlog cluster status`.
 #[derive(Debug, clap::Args)]
 pub(super) struct StatusArgs {
-    /// Exit with status 1 if a broker is fenced, a voter is unresponsive, or a partition is under-replicated or offline
+    /// Exit with status 1 if a broker is fenced, a disk is stalled, a voter is unresponsive, or a partition lacks replicas or a leader
     #[arg(long)]
     check: bool,
     /// Print JSON
@@ -108,6 +109,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
     let report = Report {
         brokers,
         quorum: quorum.as_ref().ok(),
+        health: session.health(),
         cluster,
         needed,
     };
@@ -132,6 +134,7 @@ const VOTER_SILENCE_MS: i64 = 5_000;
 struct Report<'a> {
     brokers: BrokersStatus,
     quorum: Option<&'a QuorumStatus>,
+    health: &'a HealthReport,
     cluster: Cluster,
     needed: BTreeMap<TopicName, usize>,
 }
@@ -145,7 +148,22 @@ impl Report<'_> {
                 "Quorum: no answer; brokers and partitions are shown as they were last known"
             )?,
         }
-        write_partitions(out, &self.cluster, &self.needed)
+        write_partitions(out, &self.cluster, &self.needed)?;
+        self.warnings()
+            .try_for_each(|warning| writeln!(out, "Warning: {warning}"))
+    }
+
+    /// Lists the problems that the controller reports.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let stalled = self.health.stalled_disks.iter();
+        let short = self.health.internal_partitions_to_grow;
+        stalled
+            .map(|broker| format!("the disk of broker {broker} is stalled"))
+            .chain((short > 0).then(|| {
+                format!(
+                    "internal partitions below their configured replication factor: {short} (a rebalance adds the replicas)"
+                )
+            }))
     }
 
     fn partitions(
@@ -169,6 +187,7 @@ impl Report<'_> {
         let mut problems: Vec<String> = fenced
             .map(|broker| format!("broker {} is fenced", broker.id))
             .collect();
+        problems.extend(self.warnings());
         if let Some(quorum) = self.quorum {
             // The leader reports its clock as its own last fetch.
             let fetched = |voter: &QuorumReplica| voter.last_fetch.map_or(0, Timestamp::as_millis);

@@ -175,6 +175,11 @@ impl Files {
         self.workers.time_fsyncs(histogram);
     }
 
+    /// Returns the sequence number of the oldest operation for which an fsync has ended since the last call.
+    pub(crate) fn take_fsync_progress(&self) -> Option<u64> {
+        self.workers.take_fsync_progress()
+    }
+
     /// Notes that clients depend on this thread from now on.
     pub(crate) fn begin_service(&mut self) {
         self.locks.iter_mut().for_each(DirLock::keep_file);

@@ -52,6 +52,14 @@ impl SyncSet {
         })
     }
 
+    /// Returns the operation of the core, unless a thread waits for the set instead.
+    pub(super) const fn id(&self) -> Option<OpId> {
+        match self.end {
+            End::Completion(id) => Some(id),
+            End::Waiter(_) => None,
+        }
+    }
+
     /// Notes the end of one part; the last one yields the completion of the whole, or wakes who waits for it.
     pub(super) fn end(&self, result: io::Result<()>) -> Option<Done> {
         if let Err(error) = result {

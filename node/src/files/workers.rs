@@ -5,7 +5,10 @@ use std::{
     io,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     thread,
     time::Instant,
 };
@@ -91,6 +94,8 @@ struct Shared {
     wake: Condvar,
     log_dirs: Vec<PathBuf>,
     fsyncs: OnceLock<Histogram>,
+    /// The lowest sequence number of the operations for which an fsync has ended lately, or `u64::MAX`.
+    progressed: AtomicU64,
     done: UnboundedSender<Done>,
 }
 
@@ -103,6 +108,7 @@ impl Workers {
                 wake: Condvar::new(),
                 log_dirs,
                 fsyncs: OnceLock::new(),
+                progressed: AtomicU64::new(u64::MAX),
                 done,
             }),
         }
@@ -110,6 +116,11 @@ impl Workers {
 
     pub(super) fn time_fsyncs(&self, histogram: Histogram) {
         self.shared.fsyncs.get_or_init(|| histogram);
+    }
+
+    pub(super) fn take_fsync_progress(&self) -> Option<u64> {
+        let oldest = self.shared.progressed.swap(u64::MAX, Ordering::Relaxed);
+        (oldest != u64::MAX).then_some(oldest)
     }
 
     /// Hands over jobs.
@@ -234,12 +245,19 @@ impl Shared {
         }
     }
 
+    fn end_fsync(&self, set: &SyncSet, result: io::Result<()>) -> Option<Done> {
+        if let Some(id) = set.id() {
+            self.progressed.fetch_min(id.seq, Ordering::Relaxed);
+        }
+        set.end(result)
+    }
+
     fn perform(&self, job: Job) {
         let histogram = self.fsyncs.get().filter(|_| job.kind() == Kind::Sync);
         let timer = histogram.map(|histogram| (histogram, Instant::now()));
         let done = match job {
-            Job::SyncFile(set, file) => set.end(file.sync_data()),
-            Job::SyncPlace(set, place) => set.end(place.sync()),
+            Job::SyncFile(set, file) => self.end_fsync(&set, file.sync_data()),
+            Job::SyncPlace(set, place) => self.end_fsync(&set, place.sync()),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(

@@ -392,6 +392,11 @@ pub fn log(event: &Event) {
         Event::LogDirFailed { path, fault } => {
             tracing::error!(dir = path.log_dir().0, %path, %fault, "log directory failed");
         }
+        Event::DiskStalled { waited_ms } => tracing::error!(
+            waited_ms,
+            "disk is stalled; giving up the leaderships that other nodes can take"
+        ),
+        Event::DiskRecovered => tracing::warn!("disk is no longer stalled"),
         Event::CleanShutdown { found: true } => {
             tracing::info!("found clean-shutdown marker")
         }

@@ -79,6 +79,11 @@ impl Writer<'_> {
             "The longest event loop turn of the last one to two minutes",
             &longest,
         )?;
+        self.gauge(
+            "disk_stalled",
+            "Whether the disk has stopped completing operations",
+            status.is_disk_stalled,
+        )?;
         if let Some(volume) = snapshot.volume {
             self.gauge(
                 "disk_total_bytes",
@@ -141,6 +146,11 @@ impl Writer<'_> {
             brokers,
         )?;
         self.gauge("cluster_topics", "Topics", status.topics.len())?;
+        self.gauge(
+            "cluster_internal_partitions_to_grow",
+            "Partitions of internal topics below their configured replication factor",
+            status.internal_partitions_to_grow,
+        )?;
         let count = |level| health::count(status, level);
         self.gauge("cluster_partitions", "Partitions", count(Health::Healthy))?;
         self.gauge(

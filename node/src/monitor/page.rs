@@ -46,8 +46,20 @@ impl Display for Page {
             voters = Text(&ids(&voters)),
             version = env!("CARGO_PKG_VERSION"),
         )?;
-        if status.quorum.leader.is_none() {
-            f.write_str("<p class=bad><span>This node knows no quorum leader, so the state below may be stale.</span></p>")?;
+        for (is_shown, warning) in [
+            (status.is_disk_stalled, "The disk of this node is stalled."),
+            (
+                status.quorum.leader.is_none(),
+                "This node knows no quorum leader, so the state below may be stale.",
+            ),
+            (
+                status.internal_partitions_to_grow > 0,
+                "Internal topics have fewer replicas than their configured replication factor.",
+            ),
+        ] {
+            if is_shown {
+                write!(f, "<p class=bad><span>{warning}</span></p>")?;
+            }
         }
         self.summary(f)?;
         self.brokers(f)?;

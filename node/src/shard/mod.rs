@@ -456,10 +456,6 @@ impl<M: Machine> Shard<M> {
         (self.observer)(event);
     }
 
-    fn on_timeout(&mut self) {
-        self.feed(Input::Timeout);
-    }
-
     /// Wakes the timer's task when the deadline has come nearer than what it sleeps until.
     fn wake_timer(&mut self) {
         if self.machine.deadline().is_some_and(|due| due < self.armed)

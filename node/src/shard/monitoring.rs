@@ -2,6 +2,8 @@
 
 use std::{cell::RefCell, rc::Rc};
 
+use seedlog_core::broker::Input;
+
 use super::Shard;
 use crate::{
     machine::Machine,
@@ -50,6 +52,16 @@ impl<M: Machine> Shard<M> {
         {
             broker.set_volume(volume.size, volume.free);
         }
+    }
+
+    /// Runs the machine's timers, one of which judges the disk.
+    pub(super) fn on_timeout(&mut self) {
+        if let Some(broker) = self.machine.as_broker()
+            && let Some(oldest) = self.files.take_fsync_progress()
+        {
+            broker.on_fsync_progress(oldest);
+        }
+        self.feed(Input::Timeout);
     }
 
     fn snapshot(&mut self) -> Option<Snapshot> {

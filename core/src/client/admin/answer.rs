@@ -13,6 +13,7 @@ use crate::{
     ids::{NodeId, TopicName, TopicPartition, Uuid},
     protocol::{
         ApiKey, ErrorCode,
+        health::HealthReport,
         messages::{
             CreatePartitionsRequestData, CreatePartitionsResponseData, CreateTopicsRequestData,
             CreateTopicsResponseData, DeleteRecordsRequestData, DeleteRecordsResponseData,
@@ -57,7 +58,10 @@ impl Admin {
                 ))
             }
             ApiKey::DescribeCluster => told!(DescribeClusterRequestData, cluster),
-            ApiKey::DescribeQuorum => told!(DescribeQuorumRequestData, describe::quorum),
+            ApiKey::DescribeQuorum => told!(DescribeQuorumRequestData, |response| {
+                self.health = HealthReport::from_response(&response).unwrap_or_default();
+                describe::quorum(response)
+            }),
             ApiKey::Metadata => told!(MetadataRequestData, metadata),
             _ => None,
         };

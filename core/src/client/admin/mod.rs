@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     ids::{NodeId, TopicName, TopicPartition},
-    protocol::{ApiKey, ErrorCode},
+    protocol::{ApiKey, ErrorCode, health::HealthReport},
     time::{Instant, Now},
 };
 
@@ -82,6 +82,7 @@ pub struct Admin {
     events: VecDeque<AdminEvent>,
     next_call: u64,
     kicked: bool,
+    health: HealthReport,
     now: Instant,
 }
 
@@ -98,6 +99,7 @@ impl Admin {
             timeout_ms,
             calls: BTreeMap::new(),
             events: VecDeque::new(),
+            health: HealthReport::default(),
             next_call: 0,
             kicked: false,
             now: Instant::ORIGIN,
@@ -137,6 +139,12 @@ impl Admin {
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.network.cluster
+    }
+
+    /// Returns the problems that the last response to [`AdminCall::DescribeQuorum`] reported.
+    #[must_use]
+    pub const fn health(&self) -> &HealthReport {
+        &self.health
     }
 
     fn pump(&mut self) {

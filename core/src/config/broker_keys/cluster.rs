@@ -83,6 +83,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("seedlog.balance.auto.enable", Boolean, None, Any, ClusterWide, "Whether the controller rebalances when a broker joins or is decommissioned. Unset means true in a new cluster and false in an upgraded one.").internal(),
     key("seedlog.balance.max.moves.per.broker", Int, Some("8"), AtLeast(1), ClusterWide, "The most replicas that the balancer moves to one broker at a time.").internal(),
     key("seedlog.balance.throttled.rate", Long, Some("52428800"), AtLeast(1), ClusterWide, "Bytes per second that a broker sends, and that it fetches, for the balancer's moves.").internal(),
+    key("seedlog.disk.stall.timeout.ms", Int, Some("8000"), AtLeast(0), ReadOnly, "How long the disk may make no progress before the node gives up its leaderships; 0 for no limit.").internal(),
     key("seedlog.features.auto.upgrade.enable", Boolean, Some("false"), Any, ReadOnly, "Whether the active controller finalizes new feature levels as soon as every node supports them.").internal(),
     known("server.max.startup.time.ms", Long, Some("9223372036854775807"), AtLeast(0), ReadOnly).internal(),
     known("telemetry.max.bytes", Int, Some("1048576"), AtLeast(1), ReadOnly),

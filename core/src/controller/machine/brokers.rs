@@ -16,6 +16,7 @@ use crate::{
         request::{ControllerReply, Ticket},
     },
     ids::NodeId,
+    protocol::health::reports_stalled_disk,
     time::Instant,
 };
 
@@ -109,6 +110,10 @@ impl Controller {
     ) {
         let id = NodeId(request.broker_id);
         let expires = self.session_end(now);
+        let is_stalled = reports_stalled_disk(request);
+        let kept = (is_stalled && self.keeps_stalled_broker(id))
+            .then(|| request.clone().with_want_fence(false));
+        let request = kept.as_ref().unwrap_or(request);
         let Some(leading) = &mut self.leading else {
             return;
         };
@@ -118,6 +123,9 @@ impl Controller {
                 let offset = request.current_metadata_offset;
                 let epoch = request.broker_epoch;
                 leading.sessions.touch(id, epoch, expires, offset);
+                if is_stalled {
+                    leading.sessions.stall(id);
+                }
                 // A broker that leads nothing is fenced without a controlled shutdown, and a successor on a new disk cannot
                 // prove that it stopped.
                 if heard.decision.reply.should_shut_down {

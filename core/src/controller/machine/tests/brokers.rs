@@ -351,3 +351,27 @@ fn controller_that_slept_hears_what_was_sent_meanwhile() {
     assert!(!broker(&quorum, 2).fenced);
     assert!(broker(&quorum, 3).fenced, "nothing came");
 }
+
+#[test]
+fn stalled_broker_is_fenced_only_if_another_can_take_over() {
+    let (mut quorum, epochs) = three(1);
+    let beat = |quorum: &mut Quorum, id: usize, is_stalled: bool| {
+        let mut request = heartbeat_of(id.try_into().unwrap(), epochs[id - 1], epochs[2]);
+        if is_stalled {
+            crate::protocol::health::report_stalled_disk(&mut request);
+        }
+        quorum.beat(&request).is_fenced
+    };
+    assert!(!beat(&mut quorum, 1, true), "it is the controller");
+    assert!(beat(&mut quorum, 2, true));
+    assert_eq!(quorum.partition(0).leader, NodeId(3));
+    assert!(!beat(&mut quorum, 3, true), "its follower is stalled too");
+    assert!(beat(&mut quorum, 2, true), "it stays fenced");
+    assert_eq!(quorum.controller.stalled_disks(), [1, 2, 3].map(NodeId));
+
+    assert!(!beat(&mut quorum, 1, false));
+    assert!(beat(&mut quorum, 3, true));
+    assert_eq!(quorum.partition(0).leader, NodeId(1));
+    assert!(!beat(&mut quorum, 2, false));
+    assert_eq!(quorum.controller.stalled_disks(), [NodeId(3)]);
+}

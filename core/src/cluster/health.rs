@@ -1,0 +1,64 @@
+//! What a node does about its own stalled disk, and the health report of the active controller.
+
+use super::{Cluster, raft_context};
+use crate::{
+    controller::internal_partitions_to_grow,
+    protocol::{
+        health::HealthReport,
+        messages::{DescribeQuorumRequestData, DescribeQuorumResponseData},
+    },
+    raft::wire,
+    storage::StorageQueue,
+    time::{Instant, Now},
+};
+
+impl Cluster {
+    /// While the disk is stalled, this node does not lead the quorum if others can, and its heartbeats request fencing.
+    pub(crate) fn set_disk_stalled(
+        &mut self,
+        now: Now,
+        storage: &mut StorageQueue,
+        is_stalled: bool,
+    ) {
+        let mut context = raft_context(self.planted, now, storage);
+        self.raft.set_disk_stalled(&mut context, is_stalled);
+        if let Some(registration) = &mut self.registration {
+            registration.set_disk_stalled(now.instant, is_stalled);
+        }
+    }
+
+    /// Returns whether the disk is stalled and other brokers have taken over: the controller said so, or the session has expired.
+    pub(crate) fn is_withdrawn(&self, now: Instant) -> bool {
+        let session_ms = u64::try_from(self.settings.broker_session_timeout_ms).unwrap_or(0);
+        let registration = self.registration.as_ref();
+        registration.is_some_and(|it| it.is_stalled_and_fenced(now, session_ms))
+            && !self.is_active_controller()
+            && self.has_other_brokers()
+    }
+
+    /// Describes the quorum as this replica sees it, which only its leader can do.
+    pub(crate) fn describe_quorum(
+        &self,
+        now: Now,
+        request: &DescribeQuorumRequestData,
+        version: i16,
+    ) -> DescribeQuorumResponseData {
+        if !wire::asks_for_metadata_quorum(request) {
+            return wire::unknown_quorum(request);
+        }
+        let description = self.raft.describe_quorum(now.wall);
+        let mut response =
+            wire::describe_quorum_response(description.as_ref(), self.raft.voters(), version);
+        if description.is_some() {
+            self.health_report().attach(&mut response);
+        }
+        response
+    }
+
+    fn health_report(&self) -> HealthReport {
+        HealthReport {
+            stalled_disks: self.controller.stalled_disks(),
+            internal_partitions_to_grow: internal_partitions_to_grow(self.image(), &self.layers()),
+        }
+    }
+}
