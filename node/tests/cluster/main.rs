@@ -9,11 +9,16 @@
 
 mod acls;
 mod elastic;
+mod growth;
 mod java;
 mod load;
+mod lone_survivor;
+mod observe;
 mod quorum;
 mod scenarios;
 mod security;
+mod stalled_disk;
+mod starts;
 mod streams;
 mod upgrade;
 mod verify;

@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 15] = [
+pub(crate) const ALL: [(&str, Scenario); 23] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -36,6 +36,32 @@ pub(crate) const ALL: [(&str, Scenario); 15] = [
         crate::acls::tools_manage_acls_and_quotas,
     ),
     ("links cut one way", cut_one_way),
+    (
+        "start beside foreign directories",
+        crate::starts::foreign_directories,
+    ),
+    ("start rejected", crate::starts::rejected),
+    (
+        "start without any metadata log",
+        crate::starts::all_metadata_logs_missing,
+    ),
+    (
+        "start behind a headless service",
+        crate::starts::headless_service,
+    ),
+    (
+        "disk stalled in a cluster",
+        crate::stalled_disk::in_a_cluster,
+    ),
+    (
+        "disk stalled on a single node",
+        crate::stalled_disk::on_a_single_node,
+    ),
+    ("growth from one node", crate::growth::from_one_node),
+    (
+        "lone survivor names no leader",
+        crate::lone_survivor::names_no_leader,
+    ),
     (
         "quorum changed with kafka-metadata-quorum",
         crate::quorum::kafka_tool,

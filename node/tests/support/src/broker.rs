@@ -40,6 +40,7 @@ pub struct Site {
     pub(crate) folder: PathBuf,
     address: SocketAddr,
     binary: PathBuf,
+    pub(crate) environment: Vec<(&'static str, PathBuf)>,
 }
 
 impl Site {
@@ -82,6 +83,7 @@ impl Site {
             folder: folder.to_owned(),
             address,
             binary: paths::binary(),
+            environment: Vec::new(),
         }
     }
 
@@ -93,6 +95,30 @@ impl Site {
     /// Where the broker listens, whatever it advertises.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Appends lines to `server.properties`, where the last value of a setting counts.
+    pub fn configure(&self, lines: &str) {
+        let file = self.folder.join("server.properties");
+        let settings = fs::read_to_string(&file).expect("the site has settings");
+        fs::write(file, format!("{settings}{lines}\n"))
+            .expect("a file below target/ can be written");
+    }
+
+    /// The log directory.
+    pub fn log_dir(&self) -> PathBuf {
+        self.folder.join("data")
+    }
+
+    /// Starts Seedlog, which must exit without becoming ready. Returns its exit status and the log of this run.
+    pub fn start_rejected(&self) -> (Option<i32>, String) {
+        let before = fs::read_to_string(self.log()).unwrap_or_default().len();
+        let mut process = self.launch();
+        assert!(!process.ready(START_TIMEOUT), "the start was accepted");
+        crate::application::wait_until("the node to exit", || !process.alive());
+        let status = process.child.wait().expect("a child can be waited for");
+        let mut log = fs::read_to_string(self.log()).expect("the node has a log");
+        (status.code(), log.split_off(before))
     }
 
     /// Where the broker keeps a partition.
@@ -137,6 +163,7 @@ impl Site {
             }
         };
         command
+            .envs(self.environment.iter().cloned())
             .args(["start", "--config"])
             .arg(self.folder.join("server.properties"));
         Process::spawn(command.stdout(Stdio::piped()).stderr(self.log_file()))

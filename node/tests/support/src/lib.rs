@@ -8,6 +8,7 @@ pub mod client;
 pub mod features;
 pub mod links;
 pub mod paths;
+pub mod preload;
 pub mod program;
 pub mod proxy;
 pub mod raw;

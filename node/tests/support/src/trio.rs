@@ -149,6 +149,10 @@ impl Trio {
         self.nodes[id - 1].site.partition(TOPIC, partition).exists()
     }
 
+    pub fn site_mut(&mut self, id: usize) -> &mut Site {
+        &mut self.nodes[id - 1].site
+    }
+
     /// Makes a node run another binary from its next start on.
     pub fn install(&mut self, id: usize, binary: &Path) {
         self.nodes[id - 1].site.install(binary);

@@ -1,0 +1,53 @@
+//! What an operator sees of a node: `cluster status`, its log and its HTTP listener.
+
+use std::{
+    fs,
+    io::{Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    process::Command,
+};
+
+use seedlog_test_support::{broker::Site, paths};
+
+/// The setting that [`http`] needs.
+pub(crate) const HTTP: &str = "seedlog.http.listener=127.0.0.1:0\n";
+
+/// Runs `cluster status --check`. The error is everything that it printed.
+pub(crate) fn check(broker: SocketAddr) -> Result<(), String> {
+    let output = Command::new(paths::binary())
+        .args(["cluster", "status", "--check", "-b", &broker.to_string()])
+        .output()
+        .expect("the command starts");
+    match output.status.code() {
+        Some(0) => Ok(()),
+        Some(1) => Err(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into()),
+        _ => panic!("{output:?}"),
+    }
+}
+
+pub(crate) fn log(site: &Site) -> String {
+    fs::read_to_string(site.log()).expect("the node has a log")
+}
+
+/// Returns the response to a GET request, with its head.
+pub(crate) fn http(site: &Site, path: &str) -> String {
+    let log = log(site);
+    let mut lines = log.lines().rev();
+    let line = lines.find_map(|line| line.split_once("HTTP listener started address="));
+    let mut stream =
+        TcpStream::connect(line.expect("the listener has started").1).expect("it accepts");
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).expect("it reads");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("it responds");
+    response
+}
+
+/// Returns a gauge without labels.
+pub(crate) fn gauge(site: &Site, name: &str) -> i64 {
+    let (metrics, prefix) = (http(site, "/metrics"), format!("seedlog_{name} "));
+    let value = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+    value.unwrap_or_else(|| panic!("no {name} in {metrics}"))
+}
