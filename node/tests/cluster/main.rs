@@ -14,6 +14,7 @@ mod java;
 mod load;
 mod lone_survivor;
 mod observe;
+mod outages;
 mod quorum;
 mod scenarios;
 mod security;

@@ -25,11 +25,23 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 23] = [
+pub(crate) const ALL: [(&str, Scenario); 26] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
     ("all brokers killed at once", all_killed),
+    (
+        "outage and a node stays dead",
+        crate::outages::node_stays_dead,
+    ),
+    (
+        "outage and a node is rolled back",
+        crate::outages::node_restored_from_snapshot,
+    ),
+    (
+        "outage beyond the fault budget",
+        crate::outages::followers_keep_committed_records,
+    ),
     ("broker frozen for longer than every timeout", frozen),
     (
         "tools manage acls and quotas",

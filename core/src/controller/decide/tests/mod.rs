@@ -5,6 +5,7 @@ mod brokers;
 mod configs;
 mod elections;
 mod features;
+mod log_election;
 mod reassignments;
 mod replica_dirs;
 mod topics;

@@ -1,0 +1,213 @@
+use super::*;
+use crate::{
+    controller::{
+        image::{LOST_DIRECTORY, NO_LEADER},
+        log_report::{LogReport, tests::log},
+        messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
+    },
+    protocol::messages::{
+        AssignReplicasToDirsRequestData,
+        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+    },
+};
+
+const KEY: (Uuid, i32) = (Uuid([99; 16]), 0);
+
+struct Outage {
+    desk: Desk,
+    reports: LogReports,
+}
+
+impl Outage {
+    fn new(min_isr: &str) -> Self {
+        let desk = Desk::with_brokers(&[(1, None), (2, None), (3, None)]);
+        let mut desk = desk.setting("min.insync.replicas", min_isr);
+        let name = METADATA_VERSION.into();
+        desk.replay(&[FeatureLevelV1 { name, level: 4 }.into()]);
+        add_topic(&mut desk, &[1, 2, 3]);
+        let reports = LogReports::default();
+        Self { desk, reports }
+    }
+
+    /// The controller learns of each death separately.
+    fn of_all(min_isr: &str, order: [i32; 3]) -> Self {
+        let mut outage = Self::new(min_isr);
+        for id in order {
+            outage.desk.fence(id);
+        }
+        outage
+    }
+
+    fn restart(&mut self, id: i32) {
+        let desk = &mut self.desk;
+        desk.fence(id);
+        let records = sweep::restart_slice(&desk.image, &desk.context(), NodeId(id), false);
+        desk.replay(&records);
+        let mut registration = broker(id, None, false);
+        registration.broker_epoch = desk.image.broker(NodeId(id)).unwrap().epoch + 100;
+        desk.replay(&[registration.into()]);
+        self.elect();
+    }
+
+    fn request(
+        &self,
+        id: i32,
+        to: Uuid,
+        log: Option<LogReport>,
+    ) -> AssignReplicasToDirsRequestData {
+        let entry = PartitionData {
+            partition_index: 0,
+            _unknown_tagged_fields: log.iter().map(LogReport::to_field).collect(),
+        };
+        let topic = TopicData::default()
+            .with_topic_id(wire_uuid(KEY.0))
+            .with_partitions(vec![entry]);
+        let directory = DirectoryData::default()
+            .with_id(wire_uuid(to))
+            .with_topics(vec![topic]);
+        AssignReplicasToDirsRequestData::default()
+            .with_broker_id(id)
+            .with_broker_epoch(self.desk.image.broker(NodeId(id)).unwrap().epoch)
+            .with_directories(vec![directory])
+    }
+
+    /// Returns the leader afterwards.
+    fn report(&mut self, id: i32, end: i64, is_durable: bool) -> i32 {
+        let report = LogReport {
+            leader_epoch: partition(&self.desk).leader_epoch,
+            is_durable,
+            ..log(&[(0, 0)], end)
+        };
+        let request = self.request(id, directory(id), Some(report));
+        self.reports.add(&self.desk.image, &request);
+        self.elect()
+    }
+
+    fn elect(&mut self) -> i32 {
+        let (desk, all) = (&mut self.desk, (Sweep::Leaderless, None));
+        let slice = sweep_slice_by(&desk.image, &desk.context(), Some(&self.reports), all, 9);
+        desk.replay(&slice.records);
+        partition(desk).leader.0
+    }
+
+    fn confirm(&mut self) {
+        let state = partition(&self.desk).clone();
+        let entry = alter_partition_request::PartitionData::default()
+            .with_leader_epoch(state.leader_epoch.0)
+            .with_partition_epoch(state.partition_epoch)
+            .with_new_isr(ids(&state.isr));
+        let topic = alter_partition_request::TopicData::default()
+            .with_topic_id(wire_uuid(KEY.0))
+            .with_partitions(vec![entry]);
+        let request = AlterPartitionRequestData::default()
+            .with_broker_id(state.leader.0)
+            .with_broker_epoch(self.desk.image.broker(state.leader).unwrap().epoch)
+            .with_topics(vec![topic]);
+        self.desk
+            .decide(|image, context, _| alter_partition(image, context, &request, 2).unwrap());
+    }
+
+    fn holders(&self) -> Vec<i32> {
+        partition(&self.desk).holders().map(|id| id.0).collect()
+    }
+}
+
+#[test]
+fn two_durable_reports_elect_the_longer_log_whoever_died_last() {
+    for min_isr in ["1", "2"] {
+        for order in [[1, 2, 3], [3, 1, 2], [2, 3, 1]] {
+            let mut outage = Outage::of_all(min_isr, order);
+            outage.restart(1);
+            assert_eq!(outage.report(1, 100, true), -1, "it may be rolled back");
+            outage.restart(2);
+            assert_eq!(outage.report(2, 200, true), 2);
+            assert_eq!(outage.holders(), [1, 2, 3]);
+            let state = partition(&outage.desk);
+            let recovery = outage.desk.image.leader_recovery(KEY);
+            assert!(!state.leader_recovering);
+            assert_eq!(
+                (recovery.epoch, recovery.unclean_epoch),
+                (state.leader_epoch, Epoch(-1))
+            );
+        }
+    }
+}
+
+#[test]
+fn unflushed_logs_need_every_holder() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    for (id, end, leader) in [(1, 100, -1), (2, 100, -1), (3, 150, 3)] {
+        outage.restart(id);
+        assert_eq!(outage.report(id, end, id == 1), leader);
+    }
+}
+
+#[test]
+fn leader_that_confirmed_its_isr_may_have_committed_alone() {
+    let mut outage = Outage::new("1");
+    outage.desk.fence(1);
+    outage.desk.fence(2);
+    assert_eq!(outage.holders(), [1, 2, 3]);
+    outage.confirm();
+    assert_eq!(outage.holders(), [3]);
+    outage.desk.fence(3);
+    for id in [1, 2] {
+        outage.restart(id);
+        assert_eq!(outage.report(id, 100, true), -1);
+    }
+    outage.restart(3);
+    assert_eq!(outage.report(3, 50, true), 1, "it lost what 1 and 2 have");
+}
+
+#[test]
+fn report_of_an_earlier_incarnation_does_not_count() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    outage.restart(1);
+    outage.report(1, 200, true);
+    outage.restart(1);
+    outage.restart(2);
+    assert_eq!(outage.report(2, 150, true), -1);
+    assert_eq!(outage.report(1, 100, true), 2);
+}
+
+#[test]
+fn offline_replica_is_not_awaited_and_is_no_holder_once_there_is_a_leader() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    [1, 2, 3].into_iter().for_each(|id| outage.restart(id));
+    outage.report(1, 100, false);
+    assert_eq!(outage.report(2, 100, false), -1);
+    let request = outage.request(3, LOST_DIRECTORY, None);
+    outage
+        .desk
+        .decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
+    assert_eq!((outage.elect(), outage.holders()), (1, vec![1, 2]));
+}
+
+#[test]
+fn unclean_election_picks_the_best_live_log_and_survives_a_snapshot() {
+    let mut outage = Outage::of_all("2", [1, 2, 3]);
+    outage.restart(1);
+    outage.restart(2);
+    outage.report(1, 100, false);
+    let request = ElectLeadersRequestData::default()
+        .with_election_type(1)
+        .with_topic_partitions(None);
+    let elect = |outage: &mut Outage| {
+        let reports = Some(&outage.reports);
+        let desk = &mut outage.desk;
+        desk.decide(|image, context, _| elect_leaders_by(image, context, reports, &request));
+        partition(desk).leader
+    };
+    assert_eq!(elect(&mut outage), NO_LEADER, "2 has yet to report");
+    outage.report(2, 150, false);
+    assert_eq!((elect(&mut outage), outage.holders()), (NodeId(2), vec![2]));
+
+    let image = &outage.desk.image;
+    let epoch = partition(&outage.desk).leader_epoch;
+    assert_eq!(image.leader_recovery(KEY).unclean_epoch, epoch);
+    let mut loaded = MetadataImage::new();
+    for record in image.to_snapshot_records() {
+        let _ = loaded.replay(&record).unwrap();
+    }
+    assert_eq!(&loaded, image);
+}

@@ -1,0 +1,304 @@
+//! Every node dies at the same moment. Then one stays dead, or returns from an old snapshot.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    thread,
+    time::{Duration, Instant},
+};
+
+use seedlog_test_support::{
+    application::{Applications, wait_until},
+    broker::{Process, Site, free_ports},
+    paths,
+    raw::{Batch, Connection, Place},
+    tools,
+    trio::{PARTITIONS, TOPIC, places_of},
+};
+
+use crate::scenarios::Setting;
+
+const ORDERS_OF_THREE: [[usize; 3]; 6] = [
+    [1, 2, 3],
+    [1, 3, 2],
+    [2, 1, 3],
+    [2, 3, 1],
+    [3, 1, 2],
+    [3, 2, 1],
+];
+const ORDERS_OF_FIVE: [[usize; 5]; 3] = [[1, 2, 3, 4, 5], [5, 3, 1, 4, 2], [4, 2, 5, 1, 3]];
+const TOPICS: [&str; 3] = [TOPIC, "__consumer_offsets", "__transaction_state"];
+
+struct Cluster {
+    sites: Vec<Site>,
+    processes: Vec<Option<Process>>,
+    replicas: usize,
+    tools: PathBuf,
+    applications: Applications,
+    /// The number of `write` commands that succeeded.
+    steps: usize,
+}
+
+impl Cluster {
+    fn begin(setting: &Setting, (nodes, replicas): (usize, i16), min_isr: usize) -> Self {
+        let ports = free_ports::<10>();
+        let (clients, controllers) = (&ports[..nodes], &ports[5..]);
+        let voters = (1..=nodes).map(|id| format!("{id}@{}", controllers[id - 1]));
+        let voters = voters.collect::<Vec<_>>().join(",");
+        let site = |id: usize| {
+            let settings = format!(
+                "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\n\
+                 listeners=PLAINTEXT://{},CONTROLLER://{}\ncontroller.quorum.voters={voters}\n\
+                 min.insync.replicas={min_isr}\ntransaction.state.log.min.isr={min_isr}\n\
+                 offsets.topic.replication.factor={replicas}\noffsets.topic.num.partitions={PARTITIONS}\n\
+                 transaction.state.log.replication.factor={replicas}\ntransaction.state.log.num.partitions={PARTITIONS}",
+                clients[id - 1],
+                controllers[id - 1],
+            );
+            let directory = setting.folder.join(format!("node-{id}"));
+            Site::with(&directory, clients[id - 1], &settings)
+        };
+        let tools = tools::install("client-tools", "clients");
+        let mut cluster = Self {
+            sites: (1..=nodes).map(site).collect(),
+            processes: (0..nodes).map(|_| None).collect(),
+            replicas: replicas.unsigned_abs().into(),
+            applications: Applications::new(&tools, clients, &setting.folder.join("clients")),
+            tools,
+            steps: 0,
+        };
+        cluster.start(&Vec::from_iter(1..=nodes));
+        let mut connection = Connection::to(clients[0]);
+        wait_until("the topic", || {
+            let created = connection.create_replicated(TOPIC, (PARTITIONS, replicas), &[]);
+            created.expect("a response") == 0
+        });
+        cluster.write();
+        cluster.await_in_sync();
+        cluster
+    }
+
+    /// Starts nodes one after the other; returns when the last one was started.
+    fn start(&mut self, ids: &[usize]) -> Instant {
+        for id in ids {
+            thread::sleep(Duration::from_millis(200));
+            self.processes[id - 1] = Some(self.sites[id - 1].launch());
+        }
+        let started = Instant::now();
+        for id in ids {
+            let process = self.processes[id - 1].as_mut().expect("just started");
+            assert!(process.ready(Duration::from_mins(2)), "node {id}");
+        }
+        started
+    }
+
+    /// Freezes every node first, so that none sees another die.
+    fn outage(&mut self) {
+        self.processes.iter().flatten().for_each(Process::pause);
+        let running = self.processes.iter_mut().filter_map(Option::take);
+        running.for_each(Process::kill);
+    }
+
+    fn data(&self, id: usize) -> PathBuf {
+        self.sites[id - 1].log().with_file_name("data")
+    }
+
+    fn snapshot(&self, id: usize) {
+        let process = self.processes[id - 1].as_ref().expect("the node runs");
+        process.pause();
+        let data = self.data(id);
+        let mut copy = Command::new("cp");
+        let status = copy.arg("-a").arg(&data).arg(data.with_extension("old"));
+        assert!(status.status().expect("cp runs").success());
+        process.resume();
+    }
+
+    fn restore(&self, id: usize) {
+        let data = self.data(id);
+        fs::remove_dir_all(&data).expect("a data directory");
+        fs::rename(data.with_extension("old"), data).expect("a snapshot");
+    }
+
+    fn ledger(&self, command: &str) -> String {
+        let mut python = Command::new(self.tools.join("python/bin/python"));
+        python
+            .arg(paths::workspace().join("node/tests/clients/python/confluent_ledger.py"))
+            .args([command, self.applications.bootstrap(), TOPIC])
+            .arg(self.steps.to_string());
+        self.applications.spawn(command, python).finish()
+    }
+
+    fn write(&mut self) {
+        self.steps += 1;
+        self.ledger("write");
+    }
+
+    /// Checks for every acknowledged record once, no aborted one, and the latest offsets.
+    fn verify(&self) {
+        let steps = self.steps;
+        let mut expected = vec![format!("offset-0-{steps}"), format!("offset-1-{steps}")];
+        for step in 1..=steps {
+            expected.extend((0..70).map(|number| format!("plain-{step}-{number}")));
+            expected.extend((0..30).map(|number| format!("committed-{step}-{number}")));
+        }
+        expected.sort();
+        let output = self.ledger("read");
+        let mut found: Vec<&str> = output.lines().collect();
+        found.sort_unstable();
+        assert_eq!(found.len(), expected.len(), "after step {steps}");
+        assert_eq!(found, expected);
+    }
+
+    fn await_partitions(&self, what: &str, topics: &[&str], holds: impl Fn(&Place) -> bool) {
+        let running = || self.processes.iter().flatten();
+        wait_until(what, || {
+            running().all(|process| {
+                topics.iter().all(|topic| {
+                    places_of(topic, process.address()).is_ok_and(|it| {
+                        !it.partitions.is_empty() && it.partitions.values().all(&holds)
+                    })
+                })
+            })
+        });
+    }
+
+    fn await_leaders(&self) {
+        let runs = |id: i32| self.processes[id.unsigned_abs() as usize - 1].is_some();
+        self.await_partitions("leaders", &TOPICS, |it| it.leader.is_some_and(runs));
+    }
+
+    fn await_in_sync(&self) {
+        self.await_partitions("full ISRs", &TOPICS, |it| it.in_sync.len() == self.replicas);
+    }
+
+    /// Returns the time from the last start until every partition had a leader.
+    fn lose(&mut self, order: &[usize], dead: usize) -> Duration {
+        let (returning, dead) = order.split_at(order.len() - dead);
+        self.outage();
+        let started = self.start(returning);
+        self.await_leaders();
+        let waited = started.elapsed();
+        self.verify();
+        self.write();
+        self.start(dead);
+        self.await_in_sync();
+        self.verify();
+        waited
+    }
+
+    fn roll_back(&mut self, order: &[usize]) {
+        let (first, last) = order.split_at(order.len() - 1);
+        self.snapshot(3);
+        self.write();
+        self.await_in_sync();
+        self.outage();
+        self.restore(3);
+        self.start(first);
+        self.await_leaders();
+        self.start(last);
+        self.await_in_sync();
+        self.verify();
+    }
+
+    fn log_contains(&self, id: usize, text: &str) -> bool {
+        fs::read_to_string(self.sites[id - 1].log()).is_ok_and(|log| log.contains(text))
+    }
+}
+
+pub(crate) fn node_stays_dead(setting: &Setting) -> String {
+    let mut waits = Vec::new();
+    for min_isr in [1, 2] {
+        let mut three = Cluster::begin(setting, (3, 3), min_isr);
+        waits.extend(ORDERS_OF_THREE.map(|order| three.lose(&order, 1)));
+        drop(three);
+        for (replicas, dead) in [(3, 1), (5, 2)] {
+            let mut five = Cluster::begin(setting, (5, replicas), min_isr);
+            for order in &ORDERS_OF_FIVE[min_isr - 1..=min_isr] {
+                five.lose(order, dead);
+            }
+        }
+    }
+    waits.sort();
+    format!(
+        "leaders {:.1?} (median) and {:.1?} (slowest) after the second node's start",
+        waits[waits.len() / 2],
+        waits[waits.len() - 1]
+    )
+}
+
+pub(crate) fn node_restored_from_snapshot(setting: &Setting) -> String {
+    for min_isr in [1, 2] {
+        let mut three = Cluster::begin(setting, (3, 3), min_isr);
+        for order in &ORDERS_OF_THREE {
+            three.roll_back(order);
+        }
+        drop(three);
+        let mut five = Cluster::begin(setting, (5, 3), min_isr);
+        for order in &ORDERS_OF_FIVE {
+            five.roll_back(order);
+        }
+    }
+    "no record, transaction or offset lost".to_owned()
+}
+
+/// Beyond the fault budget: the only ISR member is rolled back, while the intact replicas are down.
+pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
+    const PAIR: &str = "pair";
+    let mut cluster = Cluster::begin(setting, (3, 3), 1);
+    let mut connection = Connection::to(cluster.sites[0].address());
+    let created = connection.create_replicated(PAIR, (1, 2), &[]);
+    assert_eq!(created.expect("a response"), 0);
+    cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
+    let placed = places_of(PAIR, cluster.sites[0].address()).expect("metadata");
+    let [leader, follower] =
+        [0, 1].map(|at| placed.partitions[&0].in_sync[at].unsigned_abs() as usize);
+    let append = |cluster: &Cluster, value: &str| {
+        let mut connection = Connection::to(cluster.sites[leader - 1].address());
+        let batch = Batch::of(&[value.into()], -1);
+        let produced = connection.produce(PAIR, -1, &[(0, batch.bytes)]);
+        assert_eq!(produced.expect("a response")[0].error, 0);
+    };
+    append(&cluster, "kept");
+    cluster.snapshot(leader);
+    append(&cluster, "rolled-back");
+    // The follower learns the high watermark with its next fetch.
+    append(&cluster, "last");
+    let stopped = cluster.processes[follower - 1].take().expect("it runs");
+    assert!(stopped.stop().success());
+    cluster.await_partitions("a lone leader", &[PAIR], |it| it.in_sync.len() == 1);
+    append(&cluster, "alone");
+    cluster.outage();
+    cluster.restore(leader);
+    cluster.start(&[leader, 6 - leader - follower]);
+    cluster.await_partitions("a leader", &[PAIR], |it| it.leader.is_some());
+    cluster.start(&[follower]);
+
+    wait_until("the follower's alert", || {
+        cluster.log_contains(follower, "not truncating committed records")
+    });
+    let segment = cluster.sites[follower - 1].partition(PAIR, 0);
+    let segment = segment.join(format!("{:020}.log", 0));
+    assert_eq!(values(&segment), ["kept", "rolled-back", "last"]);
+
+    connection = Connection::to(cluster.sites[0].address());
+    connection.configure_brokers("unclean.leader.election.enable", "true");
+    cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
+    assert_eq!(values(&segment), ["kept"]);
+    let entries = fs::read_dir(cluster.data(follower)).expect("a data directory");
+    let copy = entries.flatten().find(|entry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        name.starts_with("pair-0.") && name.ends_with("-truncated")
+    });
+    let copy = copy.expect("a copy").path().join(format!("{:020}.log", 1));
+    assert_eq!(values(&copy), ["rolled-back", "last"]);
+    "truncated only when allowed, and set aside".to_owned()
+}
+
+fn values(segment: &Path) -> Vec<String> {
+    let batches = Batch::split(&fs::read(segment).expect("a segment"));
+    let values = batches.iter().flat_map(Batch::values);
+    values
+        .map(|value| String::from_utf8_lossy(&value).into_owned())
+        .collect()
+}
