@@ -1,12 +1,9 @@
 //! What a replica of a leaderless partition reports about its log, and how two logs compare.
 
-use bytes::{Buf, BufMut, Bytes};
-use kacrab_protocol::RawTaggedField;
+use bytes::{Buf, BufMut};
 
 use crate::ids::{Epoch, Offset};
 
-/// The report's tag in a partition of AssignReplicasToDirs, far above Kafka's own tags.
-const TAG: u32 = 10_000;
 /// A log is never found to contain records from before its last this many leader epochs.
 const EPOCHS_MAX: usize = 256;
 const EPOCH_BYTES: usize = 12;
@@ -27,7 +24,8 @@ pub(crate) struct LogReport {
 }
 
 impl LogReport {
-    pub(crate) fn to_field(&self) -> RawTaggedField {
+    /// Returns the content of the tagged field in a partition of AssignReplicasToDirs.
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut data = Vec::new();
         data.put_i32(self.leader_epoch.0);
         for offset in [self.start, self.end, self.high_watermark] {
@@ -38,15 +36,11 @@ impl LogReport {
             data.put_i32(epoch.0);
             data.put_i64(*start);
         }
-        RawTaggedField {
-            tag: TAG,
-            data: data.into(),
-        }
+        data
     }
 
-    /// Returns `None` if the field is absent or malformed.
-    pub(crate) fn from_fields(fields: &[RawTaggedField]) -> Option<Self> {
-        let mut data: Bytes = fields.iter().find(|field| field.tag == TAG)?.data.clone();
+    /// Returns `None` if the report is malformed.
+    pub(super) fn decode(mut data: &[u8]) -> Option<Self> {
         let mut report = Self {
             leader_epoch: Epoch(data.try_get_i32().ok()?),
             start: data.try_get_i64().ok()?,
@@ -128,31 +122,23 @@ pub(super) mod tests {
     #[test]
     fn report_has_a_frozen_encoding_and_rejects_malformed_ones() {
         let report = log(&[(1, 2)], 3);
-        let field = report.to_field();
-        let hex: String = field.data.iter().map(|it| format!("{it:02x}")).collect();
+        let data = report.encode();
+        let hex: String = data.iter().map(|it| format!("{it:02x}")).collect();
         assert_eq!(
             hex,
             "0000000900000000000000020000000000000003000000000000000201000000010000000000000002"
         );
-        assert_eq!(
-            LogReport::from_fields(std::slice::from_ref(&field)),
-            Some(report)
-        );
-        for len in (0..field.data.len()).filter(|len| *len != 29) {
-            let data = field.data.slice(..len);
-            let cut = RawTaggedField { tag: TAG, data };
-            assert_eq!(LogReport::from_fields(&[cut]), None);
+        assert_eq!(LogReport::decode(&data), Some(report));
+        for len in (0..data.len()).filter(|len| *len != 29) {
+            assert_eq!(LogReport::decode(&data[..len]), None);
         }
-        assert_eq!(
-            LogReport::from_fields(&[log(&[(1, 5)], 3).to_field()]),
-            None
-        );
+        assert_eq!(LogReport::decode(&log(&[(1, 5)], 3).encode()), None);
     }
 
     #[test]
     fn long_epoch_cache_is_reported_from_its_end() {
         let epochs: Vec<_> = (0..1_000).map(|at| (at, Offset::from(at))).collect();
-        let report = LogReport::from_fields(&[log(&epochs, 1_000).to_field()]).unwrap();
+        let report = LogReport::decode(&log(&epochs, 1_000).encode()).unwrap();
         assert_eq!(report.epochs.len(), EPOCHS_MAX);
         assert!(report.contains(&log(&epochs[..900], 900)));
         assert!(!report.contains(&log(&epochs[..5], 5)));

@@ -177,14 +177,14 @@ impl BalanceReport {
     }
 }
 
-pub(super) fn tagged(data: Vec<u8>) -> Vec<RawTaggedField> {
+pub(crate) fn tagged(data: Vec<u8>) -> Vec<RawTaggedField> {
     vec![RawTaggedField {
         tag: TAG,
         data: data.into(),
     }]
 }
 
-pub(super) fn untagged(fields: &[RawTaggedField]) -> Option<Bytes> {
+pub(crate) fn untagged(fields: &[RawTaggedField]) -> Option<Bytes> {
     Some(fields.iter().find(|field| field.tag == TAG)?.data.clone())
 }
 

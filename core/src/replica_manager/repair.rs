@@ -20,6 +20,7 @@ use crate::{
     event::{Event, OfflineReason},
     ids::{Epoch, Uuid},
     planted::Planted,
+    protocol::balancing::tagged,
     protocol::messages::{
         AssignReplicasToDirsRequestData,
         assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
@@ -124,7 +125,9 @@ impl ReplicaManager {
                         .or_default();
                     partitions.push(PartitionData {
                         partition_index: index,
-                        _unknown_tagged_fields: log.iter().map(LogReport::to_field).collect(),
+                        _unknown_tagged_fields: log
+                            .map(|log| tagged(log.encode()))
+                            .unwrap_or_default(),
                     });
                     self.repairs.in_flight.push(slot);
                 }

@@ -21,7 +21,7 @@ use crate::{
     },
     ids::{Epoch, NodeId, Uuid},
     planted::Planted,
-    protocol::messages::AssignReplicasToDirsRequestData,
+    protocol::{balancing::untagged, messages::AssignReplicasToDirsRequestData},
 };
 
 /// One more than the number of disks that may be rolled back or lying.
@@ -49,7 +49,8 @@ impl LogReports {
             for entry in &topic.partitions {
                 let key = (own_uuid(topic.topic_id), entry.partition_index);
                 if let Some(partition) = image.partition_at(key)
-                    && let Some(report) = LogReport::from_fields(&entry._unknown_tagged_fields)
+                    && let Some(data) = untagged(&entry._unknown_tagged_fields)
+                    && let Some(report) = LogReport::decode(&data)
                     && partition.leader == NO_LEADER
                     && partition.leader_epoch == report.leader_epoch
                     && partition.replicas.contains(&id)

@@ -5,6 +5,7 @@ use crate::{
         log_report::{LogReport, tests::log},
         messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
     },
+    protocol::balancing::tagged,
     protocol::messages::{
         AssignReplicasToDirsRequestData,
         assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
@@ -57,7 +58,7 @@ impl Outage {
     ) -> AssignReplicasToDirsRequestData {
         let entry = PartitionData {
             partition_index: 0,
-            _unknown_tagged_fields: log.iter().map(LogReport::to_field).collect(),
+            _unknown_tagged_fields: log.map(|log| tagged(log.encode())).unwrap_or_default(),
         };
         let topic = TopicData::default()
             .with_topic_id(wire_uuid(KEY.0))
