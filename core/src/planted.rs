@@ -137,6 +137,8 @@ planted! {
     B150 "election-awaits-dead-replica" "After an outage, a partition stays leaderless until every former ISR member is back.",
     B151 "last-leader-wins" "After an outage, the last leader is elected without comparing logs, and its followers erase what it lacks.",
     B160 "stalled-disk-ignored" "A node whose disk hangs keeps its leaderships and its place in the ISR.",
+    B155 "missing-segment-accepted" "A log without its first segment, or a compacted log without a middle one, passes for complete.",
+    B156 "stale-replica-kept" "A follower keeps its log although the leader has removed later tombstones or markers.",
 }
 
 /// The bugs switched on in one broker.

@@ -26,6 +26,8 @@ groups:
       - alert: SeedlogInternalTopicsNotGrown
         expr: max(seedlog_cluster_internal_partitions_to_grow) > 0
         for: 10m
+      - alert: SeedlogScrubFailed
+        expr: increase(seedlog_scrub_failures_total[1h]) > 0
       - alert: SeedlogDiskAlmostFull
         expr: seedlog_disk_usable_bytes / seedlog_disk_total_bytes < 0.1
         for: 5m

@@ -43,6 +43,7 @@ pub use status::{ReplicaStatus, Status};
 use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
 pub use crate::coordinator::GroupSummary;
+pub use crate::replica_manager::ScrubTotals;
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},

@@ -11,6 +11,7 @@ use crate::{
     coordinator::GroupSummary,
     ids::{NodeId, Offset, TopicPartition},
     raft::RaftProbe,
+    replica_manager::ScrubTotals,
     replication::{Partition, PartitionState},
 };
 
@@ -47,6 +48,8 @@ pub struct Status {
     pub is_disk_stalled: bool,
     /// The partitions of internal topics that have fewer replicas than configured, although there are brokers for more.
     pub internal_partitions_to_grow: usize,
+    /// The progress of the background scrub.
+    pub scrub: ScrubTotals,
 }
 
 /// A local replica. Its offsets and size are valid only if its state is [`PartitionState::Open`].
@@ -145,6 +148,7 @@ impl Broker {
             groups_omitted,
             is_disk_stalled: self.disk.is_stalled(),
             internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
+            scrub: self.replicas.scrub_totals(),
         })
     }
 }

@@ -116,6 +116,8 @@ pub(crate) enum Capability {
     Compaction,
     /// Log reports, a last known ELR that lists all former ISR members, and the epochs of unclean elections.
     LogComparison,
+    /// The removal offset in the cleaner checkpoint.
+    RemovalOffset,
 }
 
 impl Capability {
@@ -132,6 +134,7 @@ impl Capability {
             Self::TransactionsV2 => ("v2 transactions", TRANSACTION_VERSION, 2),
             Self::Compaction => ("compacted logs", METADATA_VERSION, 2),
             Self::LogComparison => ("elections by log comparison", METADATA_VERSION, 4),
+            Self::RemovalOffset => ("removal offsets", METADATA_VERSION, 4),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

@@ -177,6 +177,37 @@ pub enum Event {
         /// Why the copy failed. The log then stays whole, and the follower retries.
         fault: Option<StorageFault>,
     },
+    /// A follower's log ended below its leader's removal offset. Its directory is renamed, and it starts again from empty.
+    StaleReplicaReplaced {
+        /// The partition.
+        partition: TopicPartition,
+        /// The log end offset.
+        end: Offset,
+        /// One past the last tombstone or marker that the leader has removed.
+        removal_offset: Offset,
+        /// The new name of the directory.
+        directory: FilePath,
+    },
+    /// The scrub found a log corrupt, incomplete or unreadable.
+    ScrubFailed {
+        /// The partition.
+        partition: TopicPartition,
+        /// The segment.
+        file: FilePath,
+        /// The position at which its valid batches end.
+        at: u64,
+        /// What is wrong.
+        reason: OfflineReason,
+        /// False if the replica stays in service because no other can replace it.
+        goes_offline: bool,
+    },
+    /// The scrub completed a round over all logs.
+    ScrubCompleted {
+        /// The bytes read.
+        bytes: u64,
+        /// The number of logs that failed.
+        failures: u64,
+    },
     /// Another node closed its connection and refused the next one.
     NodeDown {
         /// That node.

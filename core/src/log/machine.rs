@@ -27,6 +27,7 @@ use super::{
     producers::{ProducerTable, Producers},
     recovery::{Recovery, Slot},
     retention::RetentionRun,
+    scrub::Scrub,
     segment::{FileKind, Segment},
     tail::Tail,
     write_times::WriteTimes,
@@ -121,6 +122,7 @@ pub struct Log {
     pub(super) producers: Producers,
     pub(super) write_times: WriteTimes,
     pub(super) cleaner: Cleaner,
+    pub(super) scrub: Option<Box<Scrub>>,
     pub(super) pending: BTreeMap<u64, Pending>,
     pub(super) jobs: BTreeMap<u64, Job>,
     pub(super) next_job: u64,
@@ -174,6 +176,7 @@ impl Log {
             producers: Producers::default(),
             write_times: WriteTimes::default(),
             cleaner: Cleaner::default(),
+            scrub: None,
             pending: BTreeMap::new(),
             jobs: BTreeMap::new(),
             next_job: 0,
@@ -200,6 +203,13 @@ impl Log {
         }
         if self.cleaner.awaits(completion.id) {
             return self.on_cleaner_completion(cx, completion);
+        }
+        if self
+            .scrub
+            .as_ref()
+            .is_some_and(|scrub| scrub.awaits(completion.id))
+        {
+            return self.on_scrub_completion(completion);
         }
         // An unknown operation was given up: undone by a truncation, or of a log that is offline.
         let Some(pending) = self.pending.remove(&seq) else {

@@ -25,6 +25,7 @@ pub mod checkpoint;
 mod checksummed;
 mod cleaner;
 mod config;
+mod continuity;
 mod delete;
 mod epoch_cache;
 mod epoch_file;
@@ -50,6 +51,7 @@ mod rebuild;
 mod recovery;
 mod retention;
 mod scan;
+mod scrub;
 mod segment;
 mod side_files;
 mod slice;
@@ -60,7 +62,7 @@ mod write_times;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use cleaner::MapBudget;
+pub(crate) use cleaner::{MapBudget, Removals};
 pub use config::{LogConfig, OpenHint};
 pub use delete::folder_name;
 pub use event::{
@@ -75,4 +77,5 @@ pub use probe::{LogProbe, LogState};
 pub(crate) use producers::tests::sequenced_batch;
 pub(crate) use producers::{SequenceError, Sequenced};
 pub use scan::HEADER_BYTES;
+pub(crate) use scrub::ScrubStep;
 pub(crate) use segment::is_log_file;

@@ -339,9 +339,9 @@ impl Log {
         let Stage::Data(cursor) = &mut job.stage else {
             return;
         };
-        let at = cursor.at;
         let Some(op) = self.data_read(cx, job.segment, cursor, want) else {
-            self.after_segment(cx, id, job, at);
+            let cursor = *cursor;
+            self.after_segment(cx, id, job, cursor);
             return;
         };
         self.wait_for(cx, id, Job::Fetch(job), op);
@@ -471,7 +471,8 @@ impl Log {
         });
         match end {
             _ if taken.size > 0 || taken.is_done => {
-                if taken.size > 0 {
+                // A range to the end of a checked segment would step over the missing records.
+                if taken.size > 0 && !matches!(end, WalkEnd::Short) {
                     self.remember(taken.next, job.segment, cursor.at);
                     let from = u32::try_from(taken.from).map(|from| read_from.saturating_add(from));
                     if let (Ok(from), Some(segment)) = (from, self.segment_at(job.segment)) {
@@ -493,7 +494,7 @@ impl Log {
                 job.stage = Stage::Data(cursor);
                 self.fetch_data(cx, id, job, need);
             }
-            WalkEnd::EndOfSegment => self.after_segment(cx, id, job, cursor.at),
+            WalkEnd::EndOfSegment => self.after_segment(cx, id, job, cursor),
         }
     }
 
@@ -511,22 +512,18 @@ impl Log {
         self.damaged(cx, base, at, reason);
     }
 
-    /// The segment ended before the offset: only compaction leaves such a gap.
-    fn after_segment(&mut self, cx: &mut LogContext<'_>, id: u64, job: FetchJob, at: u32) {
-        let next = self
-            .segment_index(job.segment)
-            .and_then(|at| self.segments.get(at + 1))
-            .map(|segment| segment.base);
-        match next {
-            Some(next) if self.may_have_gaps() => {
-                let request = ReadRequest {
-                    offset: next,
-                    ..job.request
-                };
-                self.begin_fetch(cx, id, request);
-            }
-            Some(_) | None => self.fetch_damaged(cx, id, job, at, OfflineReason::Missing),
-        }
+    /// The segment ended before the offset.
+    fn after_segment(&mut self, cx: &mut LogContext<'_>, id: u64, job: FetchJob, cursor: Cursor) {
+        let at = self.segment_index(job.segment);
+        let at = at.filter(|at| self.may_have_gaps() && !self.ends_early(*at, &cursor));
+        let Some(next) = at.and_then(|at| self.segments.get(at + 1)) else {
+            return self.fetch_damaged(cx, id, job, cursor.at, OfflineReason::Missing);
+        };
+        let request = ReadRequest {
+            offset: next.base,
+            ..job.request
+        };
+        self.begin_fetch(cx, id, request);
     }
 
     /// Walks the batches in `bytes`, which were read at the cursor, as far as `take` wants. A batch is checked fully only
@@ -547,7 +544,9 @@ impl Log {
         let mut within = 0_usize;
         loop {
             let left = written.saturating_sub(cursor.at);
-            if left == 0 {
+            if left == 0 && self.ends_early(at, cursor) {
+                return WalkEnd::Short;
+            } else if left == 0 {
                 return WalkEnd::EndOfSegment;
             }
             let rest = bytes.get(within..).unwrap_or_default();
@@ -620,7 +619,7 @@ pub(super) enum WalkEnd {
     Stopped,
     /// No good batch.
     Bad,
-    /// The file is shorter than it was.
+    /// The file is shorter than it was, or the records after it are missing.
     Short,
     /// This many bytes are needed from here on.
     More(u32),

@@ -139,13 +139,7 @@ impl Log {
         let Some(at) = self.segment_index(job.segment) else {
             return;
         };
-        let end = self.segment_end(at);
-        let is_whole = job
-            .cursor
-            .chain
-            .next()
-            .is_none_or(|next| next == end || (self.may_have_gaps() && next < end));
-        if !is_whole {
+        if self.ends_early(at, &job.cursor) {
             self.damaged(cx, job.segment, job.cursor.at, OfflineReason::Missing);
             return;
         }

@@ -37,6 +37,8 @@ pub(super) enum Failure {
     Fault(FilePath, StorageFault),
     /// An invalid batch at this position of a segment.
     Corrupt(FilePath, u64),
+    /// The records after this position of a segment are missing.
+    Missing(FilePath, u64),
 }
 
 /// The progress of an [`AtomicFile`].
@@ -129,6 +131,9 @@ impl Log {
             }
             Failure::Corrupt(path, at) => {
                 self.go_offline(cx, path, Some(at), OfflineReason::Damaged)
+            }
+            Failure::Missing(path, at) => {
+                self.go_offline(cx, path, Some(at), OfflineReason::Missing)
             }
         }
     }

@@ -98,7 +98,11 @@ impl ReplicaManager {
                 let Some(response) = response else {
                     return fetcher.on_failed(now, number);
                 };
+                let removals = wire::removals(&response);
                 for delivery in fetcher.on_fetched(now, number, wire::fetch_answer(response)) {
+                    if !self.admits(env, &delivery, &removals) {
+                        continue;
+                    }
                     self.partitions
                         .with(&mut env.io, delivery.slot, |partition, log, effects| {
                             partition.on_fetched(log, &delivery.sent, &delivery.answer, effects);

@@ -8,12 +8,14 @@ mod fetchers;
 mod log_manager;
 mod reconcile;
 mod repair;
+mod stale;
 mod throttling;
 
 use std::collections::VecDeque;
 
 use rand_chacha::ChaCha12Rng;
 
+pub use self::log_manager::ScrubTotals;
 pub(crate) use self::{
     event::{Completed, Origin, PartitionChange, ReplicaEvent},
     fetchers::LeaderCall,
@@ -67,6 +69,7 @@ pub(crate) struct ReplicaManager {
     partitions: Partitions,
     logs: LogManager,
     repairs: repair::Repairs,
+    stale: stale::StaleDirectories,
     fetchers: Fetchers,
     throttle: throttling::FetchThrottle,
     isr_proposals: IsrProposals,
@@ -80,6 +83,7 @@ impl ReplicaManager {
             logs: LogManager::new(root),
             throttle: throttling::FetchThrottle::NEW,
             repairs: repair::Repairs::default(),
+            stale: stale::StaleDirectories::default(),
             fetchers: Fetchers::new(ReplicationConfig::default()),
             isr_proposals: IsrProposals::default(),
         }
@@ -91,6 +95,10 @@ impl ReplicaManager {
 
     pub(crate) const fn logs(&mut self) -> &mut LogManager {
         &mut self.logs
+    }
+
+    pub(crate) fn scrub_totals(&self) -> ScrubTotals {
+        self.logs.scrub_totals()
     }
 
     /// Lends the frontend the tables that its handlers use as [`Origin::Client`].

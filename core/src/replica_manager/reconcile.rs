@@ -229,6 +229,9 @@ impl ReplicaManager {
             });
         self.note_flush_policy(env, slot);
         self.repairs.review(slot);
+        if let Some(partition) = self.partitions.get(slot) {
+            self.stale.remove_replaced(env, partition);
+        }
         if leads == Some(false) {
             self.isr_proposals.withdraw(slot);
         }

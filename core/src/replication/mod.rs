@@ -55,10 +55,10 @@ pub use known_brokers::{KnownBroker, KnownBrokers};
 pub use leadership::{LeaderAssignment, Leadership};
 pub use new_partition::NewPartition;
 pub use outcome::Outcome;
-pub(crate) use partition::Elections;
 pub use partition::{
     Acknowledged, AppendFailure, AppendRefusal, FlushRule, Partition, PartitionDuty, PartitionState,
 };
+pub(crate) use partition::{Elections, Freshness};
 pub use partitions::{Context, Partitions};
 pub use progress::{FollowerFetch, FollowerProgress};
 pub use read_replica::{ReadableReplica, preferred_read_replica};

@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     ids::{Epoch, NodeId, Offset, TopicName, Uuid},
+    log::Removals,
     protocol::{
         ErrorCode, KafkaString,
         messages::{
@@ -119,6 +120,31 @@ pub fn fetch_answer(answer: FetchResponseData) -> FetchAnswer {
         session_id: answer.session_id,
         partitions,
     }
+}
+
+/// Reads the removal offsets of the partitions that were fetched from below them.
+///
+/// They travel in the tagged field `SnapshotId`, which Kafka uses only for the metadata log and earlier releases ignore.
+pub(crate) fn removals(response: &FetchResponseData) -> BTreeMap<TopicIdPartition, Removals> {
+    let mut removals = BTreeMap::new();
+    for topic in &response.responses {
+        for partition in topic
+            .partitions
+            .iter()
+            .filter(|it| it.snapshot_id.end_offset > 0)
+        {
+            let key = TopicIdPartition {
+                topic_id: Uuid::from(topic.topic_id),
+                partition: partition.partition_index,
+            };
+            let (end, swaps) = (
+                partition.snapshot_id.end_offset,
+                partition.snapshot_id.epoch,
+            );
+            removals.insert(key, Removals { end, swaps });
+        }
+    }
+    removals
 }
 
 fn fetched(partition: fetch_response::PartitionData) -> FetchedPartition {

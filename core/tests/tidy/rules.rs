@@ -13,6 +13,8 @@ pub(crate) const SLACK: usize = 100;
 /// Files that may be longer than [`LINES_LONG`], each with its ceiling. Ceilings go down and entries disappear; a new entry needs a reason
 /// that a reviewer believes.
 pub(crate) const LONG_FILES: &[(&str, usize)] = &[
+    // One public enum, which cannot be split.
+    ("core/src/event/mod.rs", 550),
     ("core/src/log/lookup.rs", 550),
     ("core/src/log/read.rs", 650),
     ("core/src/log/recovery/mod.rs", 650),

@@ -5,7 +5,7 @@
 //! absolute figures do not.
 //!
 //! ```text
-//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|move|replicated|failover …]
+//! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|records|monitoring|start|embedded|memory|groups|compaction|scrub|move|replicated|failover …]
 //!     [--rounds N] [--mebibytes N] [--request BYTES] [--partitions N] [--idle N]
 //!     [--gate RATIO]
 //! ```
@@ -36,6 +36,7 @@ mod moving;
 mod records;
 mod replicated;
 mod report;
+mod scrub;
 mod start;
 mod subject;
 mod work;
@@ -76,6 +77,9 @@ fn main() -> ExitCode {
     }
     if plan.asks_for("compaction") {
         compaction::run(&plan, &scratch());
+    }
+    if plan.asks_for("scrub") {
+        scrub::run(&plan, &scratch());
     }
     if plan.asks_for("replicated") {
         replicated::run(&plan, &scratch());

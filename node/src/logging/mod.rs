@@ -1,6 +1,7 @@
 //! Structured logs on standard error, and the machine's events among them.
 
 mod escape;
+mod maintenance;
 mod metadata;
 
 use std::io::IsTerminal;
@@ -140,15 +141,6 @@ pub fn log(event: &Event) {
                 %partition, %folder, topic_id,
                 "renamed the stray directory of a deleted topic; remove it if its data is not needed"
             );
-        }
-        Event::LogCompacted {
-            partition,
-            end,
-            bytes_before,
-            bytes_after,
-        } => tracing::info!(%partition, end, bytes_before, bytes_after, "compacted log"),
-        Event::CompactionFailed { partition, reason } => {
-            tracing::warn!(%partition, reason, "compaction failed and will be retried")
         }
         Event::SegmentRolled { partition, base } => {
             tracing::debug!(%partition, base, "rolled a segment");
@@ -324,6 +316,11 @@ pub fn log(event: &Event) {
             %partition, %file, %fault,
             "cannot copy records before truncating them; this replica stays out of the ISR and retries"
         ),
+        Event::LogCompacted { .. }
+        | Event::CompactionFailed { .. }
+        | Event::StaleReplicaReplaced { .. }
+        | Event::ScrubFailed { .. }
+        | Event::ScrubCompleted { .. } => maintenance::log(event),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),
         Event::LeaderElectedUncleanly {
             partition,

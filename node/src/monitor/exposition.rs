@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetric, text},
-    metrics::{TypedMetric, gauge::ConstGauge},
+    metrics::{TypedMetric, counter::ConstCounter, gauge::ConstGauge},
     registry::Registry,
 };
 use seedlog_core::{
@@ -49,6 +49,7 @@ impl Collector for Scrape {
         out.cluster(status)?;
         out.quorum(status)?;
         out.replicas(status)?;
+        out.scrub(status)?;
         out.groups(status, &self.lags)
     }
 }
@@ -241,6 +242,25 @@ impl Writer<'_> {
             "The size of all segments",
             each(|replica| replica.bytes.cast_signed()),
         )
+    }
+
+    fn scrub(&mut self, status: &Status) -> fmt::Result {
+        let totals = status.scrub;
+        [
+            ("scrub_bytes", "Bytes that the scrub has read", totals.bytes),
+            (
+                "scrub_rounds",
+                "Completed scrubs of all logs",
+                totals.rounds,
+            ),
+            (
+                "scrub_failures",
+                "Corrupt, missing or unreadable segments that the scrub has found",
+                totals.failures,
+            ),
+        ]
+        .into_iter()
+        .try_for_each(|(name, help, total)| self.single(name, help, &ConstCounter::new(total)))
     }
 
     fn groups(&mut self, status: &Status, lags: &Lags) -> fmt::Result {

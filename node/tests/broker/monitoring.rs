@@ -13,6 +13,7 @@ use seedlog_core::protocol::messages::{
     DescribeLogDirsRequestData, IncrementalAlterConfigsRequestData,
 };
 use seedlog_test_support::{
+    application::wait_until,
     broker::{Process, Site},
     paths::temp_dir,
     raw::Connection,
@@ -112,6 +113,38 @@ fn metrics_count_requests_and_are_all_in_the_book() {
         let suffix = if kind == "counter" { "_total" } else { "" };
         assert!(book.contains(&format!("`{name}{suffix}`")), "{name}");
     }
+}
+
+#[test]
+fn scrub_keeps_its_rate_and_reports_the_only_replica_without_taking_it_offline() {
+    let mut node = Node::start("seedlog.scrub.bytes.per.second=0\nseedlog.scrub.interval.ms=100\n");
+    node.client.await_topic("t");
+    for _ in 0..100 {
+        node.client.append("t", &[0; 1_000]).unwrap();
+    }
+    let segment = node.site.partition("t", 0).join("00000000000000000000.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert!(value(&node.request("GET /metrics"), "scrub_bytes_total") < 1.0);
+
+    let begin = Instant::now();
+    node.client
+        .configure_brokers("seedlog.scrub.bytes.per.second", "50000");
+    wait_until("a round", || {
+        value(&node.request("GET /metrics"), "scrub_rounds_total") > 0.0
+    });
+    assert!(begin.elapsed() > Duration::from_secs(2));
+    let metrics = node.request("GET /metrics");
+    assert!(
+        value(&metrics, "scrub_bytes_total") > 100e3
+            && value(&metrics, "scrub_failures_total") > 0.0
+    );
+    wait_until("the log lines", || {
+        let log = fs::read_to_string(node.site.log()).unwrap();
+        log.contains("the replica stays in service") && log.contains("scrub completed")
+    });
+    assert_eq!(node.client.append("t", b"new").unwrap(), 100);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use seedlog_test_support::{
+    application::wait_until,
     broker::Site,
     paths::{binary, temp_dir},
     raw::Connection,
@@ -205,38 +206,85 @@ fn last_replica_is_offline_until_its_loss_is_accepted() {
 }
 
 #[test]
-fn recovery_keeps_the_records_after_a_gap_between_compacted_segments() {
+fn recovery_reports_a_missing_first_or_middle_segment_of_a_compacted_log() {
     let dir = temp_dir();
     let site = Site::new(dir.path(), None, "");
-    let (partition, data) = (site.partition("gaps", 0), dir.path().join("data"));
+    let (address, data) = (site.address().to_string(), dir.path().join("data"));
     let broker = site.start();
     let mut connection = Connection::to(site.address());
-    connection.await_topic("gaps");
-    for _ in 0..10 {
-        connection.append("gaps", b"old").unwrap();
+    for topic in ["first", "middle"] {
+        connection.await_topic(topic);
+        for _ in 0..10 {
+            connection.append(topic, b"old").unwrap();
+        }
     }
     assert!(broker.stop().success());
-    // As if compaction had removed offsets 3 and 4.
-    let mut bytes = fs::read(partition.join(SEGMENT)).unwrap();
-    let (batch, second) = (bytes.len() / 10, partition.join("00000000000000000005.log"));
-    fs::write(partition.join("cleaner-checkpoint"), "").unwrap();
-    fs::write(partition.join(SEGMENT), &bytes[..3 * batch]).unwrap();
-    fs::write(&second, &bytes[5 * batch..]).unwrap();
-    let output = text(&recover(&data, "-t gaps -p 0"));
-    assert!(output.contains("No flushed record is corrupt"), "{output}");
+    for topic in ["first", "middle"] {
+        let partition = site.partition(topic, 0);
+        let bytes = fs::read(partition.join(SEGMENT)).unwrap();
+        let batch = bytes.len() / 10;
+        fs::write(partition.join("cleaner-checkpoint"), "").unwrap();
+        fs::write(partition.join(SEGMENT), &bytes[..3 * batch]).unwrap();
+        fs::write(
+            partition.join("00000000000000000005.log"),
+            &bytes[5 * batch..],
+        )
+        .unwrap();
+    }
+    fs::remove_file(site.partition("first", 0).join(SEGMENT)).unwrap();
+    let broker = site.start();
+    for topic in ["first", "middle"] {
+        wait_until("a storage error", || {
+            let fetched = Connection::to(site.address()).fetch(topic, 0, 3, 0);
+            fetched.unwrap().error != 0
+        });
+    }
+    await_offline_count(&address, 2);
+    assert!(broker.stop().success());
 
-    bytes[8 * batch + 30] ^= 1;
-    fs::write(&second, &bytes[5 * batch..]).unwrap();
-    let output = text(&recover(&data, "-t gaps -p 0 --accept-data-loss"));
-    assert!(output.contains("loses offsets 8 to 9"), "{output}");
+    for (topic, loss) in [
+        ("first", "loses offsets 0 to 4"),
+        ("middle", "loses offsets 3 to 9"),
+    ] {
+        for flag in ["", " --accept-data-loss"] {
+            let output = text(&recover(&data, &format!("-t {topic} -p 0{flag}")));
+            assert!(output.contains(loss), "{output}");
+        }
+    }
     let _broker = site.start();
-    await_offline_count(&site.address().to_string(), 0);
-    assert_eq!(
-        Connection::to(site.address())
-            .append("gaps", b"new")
-            .unwrap(),
-        8
+    await_offline_count(&address, 0);
+    let mut connection = Connection::to(site.address());
+    assert_eq!(connection.read_all("first", 0, 5).unwrap().len(), 5);
+    assert_eq!(connection.append("first", b"new").unwrap(), 10);
+    assert_eq!(connection.append("middle", b"new").unwrap(), 3);
+}
+
+#[test]
+fn scrub_repairs_a_running_replica_that_no_client_reads() {
+    let dir = temp_dir();
+    let mut trio = Trio::with(dir.path(), 9_000, None, "seedlog.scrub.interval.ms=200\n");
+    trio.begin();
+    ok(
+        &bootstrap(&trio),
+        &format!("produce -t {TOPIC} -p 0"),
+        &numbers(100),
     );
+    let original = trio.log_bytes(1, 0);
+    for node in 1..=3 {
+        let home = dir.path().join(format!("node-{node}"));
+        let partition = home.join(format!("data/{TOPIC}-0"));
+        if node == 1 {
+            fs::remove_file(partition.join(SEGMENT)).unwrap();
+        } else {
+            corrupt(&partition);
+        }
+        trio.wait_for("the repair", || {
+            (fs::read(partition.join(SEGMENT)).ok()? == original).then_some(())
+        });
+        trio.await_in_sync();
+        let log = fs::read_to_string(home.join("broker.log")).unwrap();
+        assert!(log.contains("scrub found a bad segment"), "{log}");
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@
 //! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL.
 
 mod acls;
+mod compacted;
 mod elastic;
 mod growth;
 mod java;

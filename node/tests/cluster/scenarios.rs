@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 26] = [
+pub(crate) const ALL: [(&str, Scenario); 29] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -94,6 +94,18 @@ pub(crate) const ALL: [(&str, Scenario); 26] = [
     (
         "brokers added and removed and disks replaced",
         elastic::grow_shrink_and_replace_disks,
+    ),
+    (
+        "compacted replica loses a segment",
+        crate::compacted::missing_segments,
+    ),
+    (
+        "compacted replica restored from a copy",
+        crate::compacted::restored,
+    ),
+    (
+        "compacted replica reassigned away and back",
+        crate::compacted::reassigned,
     ),
     ("reassignment tool", elastic::reassignment_tool),
     ("streams word count", streams::word_count),

@@ -68,6 +68,8 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("min.insync.replicas", Int, Some("1"), AtLeast(1), ClusterWide, "The default of the topic config of the same name."),
     key("num.partitions", Int, Some("1"), AtLeast(1), ReadOnly, "Default partition count of new topics."),
     known("num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide),
+    key("seedlog.scrub.bytes.per.second", Long, Some("4194304"), AtLeast(0), ClusterWide, "How fast the background scrub reads the logs; 0 turns it off.").internal(),
+    key("seedlog.scrub.interval.ms", Long, Some("600000"), AtLeast(100), ReadOnly, "The pause between two rounds of the scrub over all logs.").internal(),
     key("unclean.leader.election.enable", Boolean, Some("false"), Any, ClusterWide, "The default of the topic config of the same name."),
     key("unclean.leader.election.interval.ms", Long, Some("300000"), AtLeast(1), ReadOnly, "Interval between unclean election attempts for topics that allow them.").internal(),
 ];

@@ -6,6 +6,7 @@ use crate::{
     ids::Epoch,
     protocol::{
         AbortedTransaction, EpochEndOffset, ErrorCode, FetchPartition, FetchPartitionResponse,
+        SnapshotId,
     },
     replication::{EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId},
     storage::Part,
@@ -108,6 +109,19 @@ impl Place {
         self.response.high_watermark = partition.high_watermark();
         self.response.last_stable_offset = partition.last_stable_offset();
         self.response.log_start_offset = partition.log().start();
+    }
+
+    /// Gives the removal offset to a follower that fetches from below it; returns whether that changes the response.
+    pub(super) fn set_removals(&mut self, partition: &Partition, reader: Reader) -> bool {
+        let removals = partition.log().removals();
+        let field = match reader {
+            Reader::Follower(_) if self.wanted.fetch_offset < removals.end => SnapshotId {
+                end_offset: removals.end,
+                epoch: removals.swaps,
+            },
+            Reader::Follower(_) | Reader::Consumer { .. } => SnapshotId::default(),
+        };
+        std::mem::replace(&mut self.response.snapshot_id, field) != field
     }
 
     /// Says where the reader's log is not a prefix of this one any more.

@@ -32,6 +32,8 @@ pub(super) struct Filter {
     /// A batch could not be rewritten. It may hold any key, so later tombstones must stay.
     saw_opaque: bool,
     horizon: Option<i64>,
+    /// One past the last expired tombstone or marker that was dropped; 0 if none was.
+    removal_offset: Offset,
     work: usize,
 }
 
@@ -48,6 +50,7 @@ impl Filter {
             open_transactions: BTreeSet::new(),
             saw_opaque: false,
             horizon: None,
+            removal_offset: 0,
             work: 0,
         }
     }
@@ -59,6 +62,11 @@ impl Filter {
     /// Returns the latest delete horizon among the survivors.
     pub(super) const fn horizon(&self) -> Option<i64> {
         self.horizon
+    }
+
+    /// Takes the removal offset of the batches that were judged since the last call.
+    pub(super) fn take_removal_offset(&mut self) -> Offset {
+        std::mem::take(&mut self.removal_offset)
     }
 
     /// Returns the work done so far, in decompressed bytes.
@@ -160,6 +168,9 @@ impl Filter {
             let survives =
                 record.offset >= self.dirty.end || (is_latest && !(expires && is_expired));
             has_expiring |= survives && expires;
+            if is_latest && !survives {
+                self.removal_offset = record.offset + 1;
+            }
             survives
         };
         let survivors: Vec<bool> = records.iter().flatten().map(survives).collect();

@@ -8,11 +8,11 @@ mod filter;
 mod offset_map;
 mod output;
 mod pass;
+mod removals;
 mod selection;
 
 use std::{collections::VecDeque, ops::Range};
 
-pub(crate) use self::offset_map::MapBudget;
 pub(super) use self::{
     checkpoint::CHECKPOINT_FILE,
     output::{Steps, swap_steps},
@@ -23,12 +23,13 @@ use self::{
     offset_map::OffsetMap,
     pass::{Pass, Status},
 };
+pub(crate) use self::{offset_map::MapBudget, removals::Removals};
 use super::{Log, LogContext, job::Job, machine::Pending, segment::Segment, side_files::Io};
 use crate::{
     batch::NO_LEADER_EPOCH,
     config,
     ids::Offset,
-    storage::{Completion, DirEntry, FileId, FileOp, FilePath, OpId},
+    storage::{Completion, FileId, FileOp, FilePath, OpId},
     time::Instant,
 };
 
@@ -49,6 +50,8 @@ pub(super) struct Cleaner {
     retired: VecDeque<(Instant, Vec<Retired>)>,
     /// Every replica is in the ISR. Otherwise tombstones and markers stay, since a lagging replica may hold their records.
     is_fully_replicated: bool,
+    /// See [`Removals::swaps`].
+    removing_swaps: i32,
 }
 
 impl Cleaner {
@@ -199,8 +202,8 @@ impl Log {
         result
     }
 
-    pub(super) fn load_cleaner(&mut self, cx: &mut LogContext<'_>, listing: &[DirEntry]) {
-        self.with_checkpoint(cx, |checkpoint, io| checkpoint.on_listing(io, listing));
+    pub(super) fn load_cleaner(&mut self, checkpoint: &[u8]) {
+        self.cleaner.checkpoint = Checkpoint::load(checkpoint);
     }
 
     pub(super) fn truncate_cleaner(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
@@ -315,6 +318,7 @@ impl Log {
         self.known
             .retain(|(_, segment, _)| !offsets.contains(segment));
         self.restart_jobs(cx, &offsets);
+        self.skip_scrub(&offsets);
         for file in old
             .iter()
             .flat_map(|old| [old.offset_index.id, old.time_index.id])

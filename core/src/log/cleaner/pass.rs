@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     event::Event,
+    ids::Offset,
     log::{
         Log, LogContext, LogEvent,
         read::{Cursor, Walk, WalkEnd},
@@ -22,7 +23,9 @@ use crate::{
         segment::FileKind,
         side_files::Failure,
     },
-    storage::{Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, OpId, OpResult},
+    storage::{
+        Completion, FULL_DISK_PAUSE_MS, FaultKind, FileId, FileOp, FilePath, OpId, OpResult,
+    },
     time::Instant,
 };
 
@@ -36,8 +39,8 @@ enum Stage {
     /// Between two groups.
     NextGroup,
     Copy(Output),
-    /// The output is complete and waits for the swap.
-    Finished(Output),
+    /// The output is complete and waits for the swap, which needs this removal offset to be durable.
+    Finished(Output, Offset),
     /// The log serves the new segment while the files are renamed. This cannot be cancelled.
     Swap(Vec<Retired>),
     Cancelled,
@@ -110,7 +113,7 @@ impl Pass {
     /// Returns the open files that the log does not know.
     pub(super) fn abandon(self) -> Vec<FileId> {
         match self.stage {
-            Stage::Copy(output) | Stage::Finished(output) => output.files().into(),
+            Stage::Copy(output) | Stage::Finished(output, _) => output.files().into(),
             Stage::Swap(retired) => retired.iter().filter_map(|old| old.file).collect(),
             Stage::Cancelled => self
                 .steps
@@ -206,7 +209,7 @@ impl Pass {
                 log.on_swapped(cx, retired);
                 Stage::NextGroup
             }
-            Stage::Copy(output) | Stage::Finished(output) if self.is_cancelled => {
+            Stage::Copy(output) | Stage::Finished(output, _) if self.is_cancelled => {
                 self.steps = output.discard();
                 Stage::Cancelled
             }
@@ -233,26 +236,42 @@ impl Pass {
                     self.give_up(log, cx, "the cleaned segment exceeds 2 GiB".to_owned());
                 }
                 self.steps = output.finish();
-                Stage::Finished(output)
+                let removal_offset = self.filter.take_removal_offset();
+                if removal_offset > 0 {
+                    log.raise_removal_offset(cx, removal_offset);
+                }
+                Stage::Finished(output, removal_offset)
             }
-            Stage::Finished(output) => self.try_swap(log, cx, output),
+            Stage::Finished(output, removal_offset) => {
+                self.try_swap(log, cx, output, removal_offset)
+            }
         };
         None
     }
 
-    fn try_swap(&mut self, log: &mut Log, cx: &mut LogContext<'_>, output: Output) -> Stage {
+    fn try_swap(
+        &mut self,
+        log: &mut Log,
+        cx: &mut LogContext<'_>,
+        output: Output,
+        removal_offset: Offset,
+    ) -> Stage {
         let checkpoint = &log.cleaner.checkpoint;
+        let is_covered = checkpoint.covers(removal_offset);
         // An index that was rebuilt meanwhile is still being written under its old name.
         self.is_cancelled |= log.segments[self.group.clone()]
             .iter()
             .any(|old| old.memory().is_some())
-            || (!checkpoint.exists() && checkpoint.is_idle());
+            || (!is_covered && checkpoint.is_idle());
         if self.is_cancelled
-            || !checkpoint.exists()
+            || !is_covered
             || log.is_opening_below(log.segments[self.group.end].base)
         {
             self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
-            return Stage::Finished(output);
+            return Stage::Finished(output, removal_offset);
+        }
+        if removal_offset > 0 {
+            log.cleaner.removing_swaps = log.cleaner.removing_swaps.wrapping_add(1);
         }
         let new = output.segment(log, self.group.end - 1);
         self.bytes_after += u64::from(new.size);
@@ -270,6 +289,11 @@ impl Pass {
         )
     }
 
+    fn failure(&self, log: &Log, kind: fn(FilePath, u64) -> Failure) -> Failure {
+        let path = log.segments[self.source].path(&log.dir, FileKind::Log);
+        kind(path, u64::from(self.cursor.at))
+    }
+
     fn seek(&mut self, log: &Log, source: usize) {
         self.source = source;
         self.cursor = log.exact(log.segments[source].base, 0);
@@ -284,6 +308,9 @@ impl Pass {
         let Some(chunk) = self.chunk.take() else {
             match log.data_read(cx, base, &mut self.cursor, self.read_bytes) {
                 Some(read) => self.steps.push_back(vec![read]),
+                None if log.ends_early(self.source, &self.cursor) => {
+                    return Err(self.failure(log, Failure::Missing));
+                }
                 None => self.seek(log, self.source + 1),
             }
             return Ok(());
@@ -322,10 +349,8 @@ impl Pass {
         self.read_bytes = match end {
             WalkEnd::More(need) => need.max(TURN_BYTES),
             WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => TURN_BYTES,
-            _ => {
-                let path = log.segments[self.source].path(&log.dir, FileKind::Log);
-                return Err(Failure::Corrupt(path, u64::from(self.cursor.at)));
-            }
+            WalkEnd::Short => return Err(self.failure(log, Failure::Missing)),
+            _ => return Err(self.failure(log, Failure::Corrupt)),
         };
         if let Stage::Copy(output) = &mut self.stage {
             self.steps = output.drain();

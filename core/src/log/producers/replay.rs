@@ -4,6 +4,7 @@ use crate::{
     batch::{BatchHeader, HEADER_SIZE},
     ids::Offset,
     log::{
+        continuity::may_follow,
         scan::{Chain, Found, crc_fits, look},
         segment::FileKind,
         side_files::{Failure, Io},
@@ -105,6 +106,11 @@ impl Replay {
                 len,
             });
             return Ok(false);
+        }
+        if let (Some(end), Some(next)) = (self.chain.next(), io.segments.get(self.segment + 1))
+            && !may_follow(end, next.base, io.is_compacted, io.planted)
+        {
+            return Err(Failure::Missing(path(), u64::from(self.position)));
         }
         io.storage.submit(Owner::NOBODY, FileOp::Close { file });
         let next = (self.segment + 1..io.segments.len()).find(|at| io.segments[*at].size > 0);

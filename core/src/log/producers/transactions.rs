@@ -21,6 +21,11 @@ impl Log {
         })
     }
 
+    /// Returns whether any transaction lacks its marker. Its records may be deleted already.
+    pub(crate) fn has_open_transaction(&self) -> bool {
+        !self.producers.table.unstable.open.is_empty()
+    }
+
     /// Iterates over the aborted transactions that overlap `from..to`, in the order of their markers.
     pub(crate) fn aborted_transactions(
         &self,

@@ -8,7 +8,6 @@ use crate::{
     event::{Event, OfflineReason},
     ids::Uuid,
     log::{
-        checkpoint::parse_epochs,
         event::{LogContext, LogEvent},
         machine::{Log, Pending, State},
         partition_metadata,
@@ -36,7 +35,9 @@ impl Log {
             (Some(found), Some(asked)) if found == asked || self.planted.has(Planted::B77) => {
                 self.topic_id = Some(found);
                 let was_never_synced = !self.hint.clean && recovery.synced == 0;
-                if was_never_synced && may_be_foreign && self.has_lost_first_segment(recovery) {
+                // Before its first fsync, or while it is emptied, a log can lose its first segment to a crash and keep a later one.
+                let lost_from = self.lost_first_segment(recovery);
+                if !self.hint.clean && lost_from.is_some_and(|start| recovery.synced <= start) {
                     self.set_segments_aside(cx, recovery);
                     return Ok(true);
                 }
@@ -80,25 +81,6 @@ impl Log {
         self.loaded(cx, recovery)
     }
 
-    /// Before the first fsync, a power loss can keep a later segment's directory entry and drop the first. The log would then
-    /// claim that the lost records were deleted. A real deletion shows in the log start offset and in the epoch checkpoint.
-    fn has_lost_first_segment(&self, recovery: &Recovery) -> bool {
-        let epochs = recovery
-            .epoch_text
-            .as_ref()
-            .and_then(|text| parse_epochs(text).ok());
-        self.hint.log_start == 0
-            && epochs
-                .unwrap_or_default()
-                .first()
-                .is_none_or(|(_, start)| *start == 0)
-            && recovery
-                .plan
-                .segments
-                .first()
-                .is_some_and(|segment| segment.base > 0)
-    }
-
     /// Empties the log and lists it again. The files are kept, in case an operator put them there.
     fn set_segments_aside(&mut self, cx: &mut LogContext<'_>, recovery: &mut Recovery) {
         self.close_metadata(cx, recovery);
@@ -115,7 +97,7 @@ impl Log {
                     file: from.clone(),
                     at: 0,
                     bytes: segment.log,
-                    end: 0,
+                    end: self.hint.log_start,
                 }));
             }
             self.ask(

@@ -7,7 +7,7 @@
 //! | `Swap` | an interrupted segment swap is completed | `List` |
 //! | `Clear` | leftovers go | `ClearSync` or `Load` |
 //! | `ClearSync` | the folder is synced, so that `.deleted` files may go | `Load` |
-//! | `Load` | topic id and epoch table are read | `Name`, `Tail` or done; given up when the folder is another topic's |
+//! | `Load` | topic id, epoch table and cleaner checkpoint are read | `Name`, `Tail` or done; given up when the folder is another topic's |
 //! | `Name` | `partition.metadata` is written where none is known to be durable | `Tail` or done |
 //! | `Tail` | the indexes of the segment with the recovery point are read | `Scan`, or done when clean |
 //! | `Scan` | batches from the recovery point on are read and checked | `Cut` |
@@ -22,6 +22,7 @@ mod epochs;
 mod identity;
 mod plan;
 mod scanning;
+mod segments;
 mod swap;
 mod truncating;
 
@@ -31,14 +32,14 @@ use crate::{
     log::{
         OpenHint,
         checkpoint::parse_epochs,
+        cleaner::CHECKPOINT_FILE,
         epoch_cache::EpochCache,
         epoch_file::EPOCH_FILE,
         event::{LogContext, LogEvent},
-        in_hand::InHand,
         machine::{Log, Pending, State},
         partition_metadata,
         scan::Chain,
-        segment::{FileKind, Indexes, Segment, file_name},
+        segment::{FileKind, file_name},
     },
     planted::Planted,
     storage::{
@@ -48,7 +49,7 @@ use crate::{
 };
 
 use bytes::Bytes;
-use plan::{FoundSegment, Plan};
+use plan::Plan;
 
 /// The largest checkpoint or metadata file that is read; a larger one is damaged.
 const SMALL_FILE_MAX: u64 = 4 << 20;
@@ -67,6 +68,7 @@ pub(super) struct Recovery {
     /// The folder is another topic's.
     is_foreign: bool,
     epoch_text: Option<Bytes>,
+    cleaner_checkpoint: Option<Bytes>,
     /// The epoch table as the file had it; batches below the recovery point must agree with it.
     epoch_table: Option<EpochCache>,
     offset_bytes: Option<Bytes>,
@@ -92,6 +94,8 @@ pub(super) struct Recovery {
     cut: Option<Cut>,
     /// Batches were read and checked.
     recovered: bool,
+    /// The log was closed cleanly, and its last batches are read only to confirm its end.
+    only_verifies_end: bool,
     /// Changes of the folder that had completed when it was synced.
     dir_changes: u64,
     /// A chunk of the segment being read.
@@ -134,6 +138,7 @@ pub(super) enum Slot {
     /// Nothing, but the folder must bear its topic's id before any record is written.
     Name,
     Epochs,
+    Cleaner,
     OffsetIndex,
     TimeIndex,
     FirstHeader,
@@ -155,6 +160,7 @@ impl Recovery {
             metadata_file: None,
             is_foreign: false,
             epoch_text: None,
+            cleaner_checkpoint: None,
             epoch_table: None,
             offset_bytes: None,
             time_bytes: None,
@@ -171,6 +177,7 @@ impl Recovery {
             end: recovery_point,
             cut: None,
             recovered: false,
+            only_verifies_end: false,
             dir_changes: 0,
             chunk: None,
             has_batches: false,
@@ -323,12 +330,17 @@ impl Log {
             // Whatever kept them from being written, for want of space too: a sync makes nothing durable of bytes that an earlier
             // failed sync has left clean in the cache, so they must not be counted.
             Slot::Chunk | Slot::Again => Some((segment_file(FileKind::Log), reason)),
-            Slot::May | Slot::Metadata | Slot::Epochs | Slot::FirstHeader if is_missing => None,
+            Slot::May | Slot::Metadata | Slot::Epochs | Slot::Cleaner | Slot::FirstHeader
+                if is_missing =>
+            {
+                None
+            }
             Slot::May | Slot::FirstHeader => Some((segment_file(FileKind::Log), reason)),
             Slot::Metadata | Slot::Name => {
                 Some((self.dir.join(partition_metadata::FILE_NAME), reason))
             }
             Slot::Epochs => Some((self.dir.join(EPOCH_FILE), reason)),
+            Slot::Cleaner => Some((self.dir.join(CHECKPOINT_FILE), reason)),
             // An index that cannot be read is built again.
             Slot::OffsetIndex | Slot::TimeIndex => None,
         }
@@ -404,6 +416,7 @@ impl Log {
                 Slot::Metadata,
             ),
             (EPOCH_FILE, recovery.plan.epochs, Slot::Epochs),
+            (CHECKPOINT_FILE, recovery.plan.cleaner, Slot::Cleaner),
         ];
         for (name, len, slot) in files {
             let Some(len) = len.filter(|len| *len <= SMALL_FILE_MAX) else {
@@ -438,7 +451,9 @@ impl Log {
         let (producers, write_times, mut io) = self.side_files(cx);
         producers.on_listing(&recovery.listing);
         write_times.on_listing(&mut io, &recovery.listing);
-        self.load_cleaner(cx, &recovery.listing);
+        if recovery.plan.cleaner.is_some() {
+            self.load_cleaner(&recovery.cleaner_checkpoint.take().unwrap_or_default());
+        }
         let table = recovery
             .epoch_text
             .as_ref()
@@ -478,44 +493,6 @@ impl Log {
         }
         self.load_tail(cx, recovery);
         Ok(true)
-    }
-
-    fn opened_empty(&self, recovery: &mut Recovery) -> Result<(), Refusal> {
-        if recovery.synced > self.hint.log_start {
-            let file = self
-                .dir
-                .join(&file_name(self.hint.log_start, FileKind::Log));
-            return Err((file, None, OfflineReason::Missing));
-        }
-        recovery.end = self.hint.log_start;
-        Ok(())
-    }
-
-    fn take_segments(&mut self, cx: &LogContext<'_>, recovery: &Recovery) -> Result<(), Refusal> {
-        let found = &recovery.plan.segments;
-        for (at, segment) in found.iter().enumerate() {
-            let file = || self.dir.join(&file_name(segment.base, FileKind::Log));
-            let size = u32::try_from(segment.log)
-                .ok()
-                .filter(|size| i32::try_from(*size).is_ok())
-                .ok_or_else(|| (file(), None, OfflineReason::Damaged))?;
-            let next = found.get(at + 1).map(|next| next.base);
-            if at == 8 && self.planted.has(Planted::B102) {
-                return Err((file(), Some(0), OfflineReason::Damaged));
-            }
-            if size == 0 && next.is_some_and(|next| next <= recovery.synced) {
-                return Err((file(), Some(0), OfflineReason::Missing));
-            }
-            let mut taken = Segment::new(segment.base, cx.now.wall);
-            (taken.size, taken.written) = (size, size);
-            taken.found_max = None;
-            taken.in_hand = InHand::of_found();
-            taken.indexes = indexes_of(segment);
-            self.segments.push(taken);
-        }
-        let first = usize::from(self.planted.has(Planted::B103) && found.len() > 3);
-        self.start = self.hint.log_start.max(self.segments[first].base);
-        Ok(())
     }
 
     /// Syncs what a recovery keeps past the recovery point; false when there is nothing to sync.
@@ -610,6 +587,7 @@ impl Recovery {
             (Slot::Listing, OpResult::Listing(entries)) => self.listing = entries,
             (Slot::Metadata, OpResult::Data(bytes)) => self.metadata = Some(bytes),
             (Slot::Epochs, OpResult::Data(bytes)) => self.epoch_text = Some(bytes),
+            (Slot::Cleaner, OpResult::Data(bytes)) => self.cleaner_checkpoint = Some(bytes),
             (Slot::OffsetIndex, OpResult::Data(bytes)) => self.offset_bytes = Some(bytes),
             (Slot::TimeIndex, OpResult::Data(bytes)) => self.time_bytes = Some(bytes),
             (Slot::FirstHeader, OpResult::Data(bytes)) => self.first_header = Some(bytes),
@@ -621,25 +599,5 @@ impl Recovery {
     /// Returns whether the folder and its parent were synced.
     fn synced(&self) -> bool {
         self.step == Step::Sync
-    }
-}
-
-/// Takes indexes by the length of their files; what they hold is checked when it is used.
-fn indexes_of(found: &FoundSegment) -> Indexes {
-    let entries = |len: Option<u64>, each: usize| {
-        let each = u64::try_from(each).ok()?;
-        let len = len?;
-        (len % each == 0)
-            .then(|| u32::try_from(len / each).ok())
-            .flatten()
-    };
-    let offsets = entries(
-        found.offset_index,
-        crate::log::offset_index::OFFSET_ENTRY_BYTES,
-    );
-    let times = entries(found.time_index, crate::log::time_index::TIME_ENTRY_BYTES);
-    match (offsets, times) {
-        (Some(offsets), Some(times)) => Indexes::Files { offsets, times },
-        _ => Indexes::Broken,
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct Plan {
     pub(super) metadata: Option<u64>,
     /// Length of `leader-epoch-checkpoint`.
     pub(super) epochs: Option<u64>,
+    /// Length of `cleaner-checkpoint`.
+    pub(super) cleaner: Option<u64>,
 }
 
 #[derive(Default)]
@@ -61,7 +63,7 @@ pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bo
         match entry.name.as_str() {
             partition_metadata::FILE_NAME => plan.metadata = Some(len),
             EPOCH_FILE => plan.epochs = Some(len),
-            CHECKPOINT_FILE => is_compacted = true,
+            CHECKPOINT_FILE => (plan.cleaner, is_compacted) = (Some(len), true),
             _ => {}
         }
         let Some((base, suffix)) = parse_name(&entry.name) else {

@@ -6,6 +6,7 @@ use crate::{
     event::{Event, OfflineReason},
     ids::Offset,
     log::{
+        continuity::may_follow,
         event::{LogContext, LogEvent},
         machine::{Log, Remover},
         memory_index::{MemoryIndex, NewBatch},
@@ -92,6 +93,7 @@ impl Log {
         cx: &mut LogContext<'_>,
         recovery: &mut Recovery,
     ) -> Result<bool, Refusal> {
+        let may_have_gaps = self.may_have_gaps();
         let segment = &mut self.segments[recovery.at];
         let base = segment.base;
         let header = recovery.first_header.take();
@@ -126,7 +128,10 @@ impl Log {
             && (segment.size == 0) == (recovery.recovery_point == base)
             && (segment.size == 0) == times.is_empty()
             && first.is_none_or(|facts| facts.base == base);
-        if !recovery.recovered && is_plausible {
+        let is_clean = !recovery.recovered && is_plausible;
+        // If its last segment were missing, the next append would turn the loss into a valid gap.
+        recovery.only_verifies_end = is_clean && may_have_gaps && segment.size > 0;
+        if is_clean && !recovery.only_verifies_end {
             let since = offsets.last().map_or(0, |entry| u64::from(entry.position));
             let since = log_len - since;
             let index = MemoryIndex::resume(base, offsets, times, since);
@@ -362,7 +367,7 @@ impl Log {
             self.epochs
                 .assign(facts.epoch, gap_start.unwrap_or(facts.base));
         }
-        if recovery.stop_at.is_none() {
+        if recovery.stop_at.is_none() && !recovery.only_verifies_end {
             self.tail.push(TailBatch {
                 base: facts.base,
                 next: facts.next(),
@@ -389,9 +394,9 @@ impl Log {
         let Some(next) = self.segments.get(recovery.at + 1) else {
             return self.end_here(cx, recovery, cut, OfflineReason::Missing);
         };
-        // Kafka leaves gaps between cleaned segments. Above the synced mark, a gap is a lost write.
-        let continues = next.base == recovery.end
-            || (self.may_have_gaps() && (recovery.end..=recovery.synced).contains(&next.base));
+        // Above the synced mark, any gap is a lost write.
+        let may_skip = self.may_have_gaps() && next.base <= recovery.synced;
+        let continues = may_follow(recovery.end, next.base, may_skip, self.planted);
         if !continues {
             return self.end_here(cx, recovery, cut, OfflineReason::Missing);
         }
@@ -451,6 +456,9 @@ impl Log {
             }
             self.tail.clear();
             recovery.end = self.start;
+        }
+        if recovery.only_verifies_end && !is_cut && recovery.end == recovery.recovery_point {
+            recovery.recovered = false;
         }
         if is_cut {
             recovery.cut = Some(cut);

@@ -107,5 +107,6 @@ impl Log {
         self.fail_jobs(cx, ReadError::NotOpen);
         self.retention = None;
         self.truncate_cleaner(cx, offset);
+        self.truncate_scrub(offset);
     }
 }

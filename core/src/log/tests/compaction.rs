@@ -16,7 +16,7 @@ use crate::{
     config,
     event::StartReason,
     ids::{Epoch, Offset},
-    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, MapBudget, OpenHint},
+    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, MapBudget, OpenHint, Removals},
     storage::{FaultKind, FileId, FileOp},
     time::Timestamp,
 };
@@ -28,9 +28,9 @@ const HEADERS: [RecordHeader<'_>; 1] = [RecordHeader {
     key: b"h",
     value: None,
 }];
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 
-fn compacted() -> LogConfig {
+pub(super) fn compacted() -> LogConfig {
     LogConfig {
         compact: true,
         delete: false,
@@ -74,7 +74,7 @@ fn write(host: &mut Host, records: &[(u8, Option<u8>)]) {
 }
 
 /// Writes batches of all codecs over twelve keys.
-fn fill(host: &mut Host, seed: u64, batches: u8) {
+pub(super) fn fill(host: &mut Host, seed: u64, batches: u8) {
     let mut draw = Draw(seed * 7919 + 1);
     for value in 0..batches {
         let codec = Compression::of(CompressionType::from_id(value % 5).unwrap());
@@ -84,7 +84,7 @@ fn fill(host: &mut Host, seed: u64, batches: u8) {
     }
 }
 
-fn rows(host: &mut Host) -> Vec<Row> {
+pub(super) fn rows(host: &mut Host) -> Vec<Row> {
     let bytes = host
         .read_all()
         .unwrap_or_else(|error| panic!("{error}: {:?}", host.events.last()));
@@ -160,16 +160,16 @@ fn clean_with(host: &mut Host, config: &config::LogConfig, high_watermark: Offse
     })
 }
 
-fn clean(host: &mut Host) -> bool {
+pub(super) fn clean(host: &mut Host) -> bool {
     clean_with(host, &eager(), host.log.end())
 }
 
-fn wait(host: &mut Host, millis: i64) {
+pub(super) fn wait(host: &mut Host, millis: i64) {
     host.now.wall = Timestamp::from_millis(host.now.wall.as_millis() + millis);
 }
 
 /// A log whose next pass merges segments, drops expired tombstones and cleans new records.
-fn half_cleaned() -> Host {
+pub(super) fn half_cleaned() -> Host {
     let mut host = opened(compacted());
     fill(&mut host, 1, 18);
     clean(&mut host);
@@ -239,6 +239,58 @@ fn tombstone_stays_until_its_horizon_and_while_a_replica_lags() {
 }
 
 #[test]
+fn removal_offset_is_exact_where_it_is_stored_and_an_upper_bound_elsewhere() {
+    for (is_stored, after_restart) in [(true, 3), (false, 4)] {
+        let mut host = opened(compacted());
+        if is_stored {
+            host.log.enable_removal_offset();
+        }
+        write(
+            &mut host,
+            &[(1, Some(1)), (2, Some(2)), (2, None), (3, Some(3))],
+        );
+        clean(&mut host);
+        assert_eq!(host.log.removals(), Removals { end: 0, swaps: 0 });
+        wait(&mut host, DAY_MS);
+        clean(&mut host);
+        assert_eq!(offsets(&mut host), [0, 3]);
+        assert_eq!(host.log.removals(), Removals { end: 3, swaps: 1 });
+        let entries = 1 + usize::from(is_stored);
+        assert_eq!(host.files()["cleaner-checkpoint"].len(), 10 + 20 * entries);
+        let (disk, hint) = host.stop();
+        let host = Host::opened(disk, compacted(), hint);
+        assert_eq!(host.log.removals().end, after_restart);
+    }
+}
+
+#[test]
+fn inherited_removal_offset_counts_once_it_survives_a_power_loss() {
+    let mut host = opened(compacted());
+    host.log.enable_removal_offset();
+    assert!(!host.with(|log, cx| log.raise_removal_offset(cx, 40)));
+    host.flush_all();
+    assert!(host.with(|log, cx| log.raise_removal_offset(cx, 40)));
+    let hex: String = host.files()["cleaner-checkpoint"][6..]
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect();
+    assert_eq!(
+        hex,
+        format!(
+            "00000002{}0000000000000028{}",
+            "ff".repeat(20),
+            "ff".repeat(12)
+        )
+    );
+    host.disk.crash(Keep::None);
+    let host = Host::opened(host.disk, compacted(), fresh());
+    assert_eq!(
+        (host.log.removals().end, host.log.first_dirty_offset()),
+        (40, 0)
+    );
+}
+
+#[test]
 fn pass_respects_high_watermark_minimum_lag_and_dirty_ratio() {
     let mut host = opened(compacted());
     fill(&mut host, 1, 20);
@@ -276,6 +328,7 @@ fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
         let mut host = Host::opened(disk.clone(), compacted(), hint);
         (host.now, host.budget, host.order) = (now, budget, Some(Draw(budget + 1)));
         host.log.set_fully_replicated(true);
+        host.log.enable_removal_offset();
         let is_over = clean(&mut host);
         for keep in [
             Keep::All,
@@ -314,6 +367,10 @@ fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
                 assert_eq!(live(&after), live(&before), "{what}");
                 assert!(after.iter().all(|row| before.contains(row)), "{what}");
                 assert_eq!(host.log.probe().epochs, epochs, "{what}");
+                let mut removed = latest(&before)
+                    .into_iter()
+                    .filter(|row| !after.contains(row));
+                assert!(removed.all(|row| row.0 < host.log.removals().end), "{what}");
                 assert!(
                     ![".swap", ".cleaned", ".deleted"]
                         .iter()

@@ -116,6 +116,9 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
         secret
     };
     partitions.with(&mut env.io, slot, |partition, log, effects| {
+        if cluster.image().supports(Capability::RemovalOffset) {
+            partition.enable_removal_offset();
+        }
         partition.compact(log, &config, budget, secret, effects);
         partition
             .log()

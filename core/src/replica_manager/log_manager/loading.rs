@@ -150,6 +150,7 @@ impl LogManager {
     ) {
         let cluster = env.cluster();
         self.cleaner = Some(super::CleanerSchedule::new(env.io.now.instant, cluster));
+        self.scrub = Some(super::ScrubSchedule::new(env.io.now.instant, cluster));
         self.housekeeping = Some(Housekeeping::new(env.io.now.instant, cluster));
         self.synced_marks
             .retain(|topic_id| cluster.image().topic_by_id(topic_id).is_some());

@@ -11,6 +11,7 @@ mod leftovers;
 mod loading;
 mod opener;
 mod removals;
+mod scrubbing;
 mod shutdown;
 mod stale_names;
 mod unflushed_topics;
@@ -19,6 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
+pub use self::scrubbing::ScrubTotals;
 use self::{
     cleaning::CleanerSchedule,
     cuts::{AwaitedCheckpoint, PendingCuts},
@@ -26,6 +28,7 @@ use self::{
     leftovers::Leftovers,
     loading::Checkpointed,
     opener::Opener,
+    scrubbing::ScrubSchedule,
     shutdown::Phase,
     stale_names::StaleNames,
     unflushed_topics::UnflushedTopics,
@@ -58,6 +61,7 @@ pub(crate) struct LogManager {
     log_starts: LogStarts<SlotId>,
     housekeeping: Option<Housekeeping>,
     cleaner: Option<CleanerSchedule>,
+    scrub: Option<ScrubSchedule>,
     opener: Opener,
     removals: removals::Removals,
     cuts: PendingCuts,
@@ -81,6 +85,7 @@ impl LogManager {
             log_starts: LogStarts::default(),
             housekeeping: None,
             cleaner: None,
+            scrub: None,
             opener: Opener::default(),
             removals: removals::Removals::default(),
             cuts: PendingCuts::default(),
@@ -102,6 +107,13 @@ impl LogManager {
 
     pub(super) const fn root(&self) -> &FilePath {
         &self.root
+    }
+
+    pub(super) fn scrub_totals(&self) -> ScrubTotals {
+        self.scrub
+            .as_ref()
+            .map(ScrubSchedule::totals)
+            .unwrap_or_default()
     }
 
     pub(super) const fn log_starts(&mut self) -> &mut LogStarts<SlotId> {
@@ -140,6 +152,9 @@ impl LogManager {
         if let Some(cleaner) = &mut self.cleaner {
             cleaner.on_timeout(env, partitions);
         }
+        if let (Some(scrub), Phase::Running) = (&mut self.scrub, &self.phase) {
+            scrub.on_timeout(env, partitions);
+        }
         while let Some(chore) = self
             .housekeeping
             .as_mut()
@@ -163,6 +178,10 @@ impl LogManager {
         let deadlines = [
             self.housekeeping.as_ref().map(Housekeeping::deadline),
             self.cleaner.as_ref().and_then(CleanerSchedule::deadline),
+            self.scrub
+                .as_ref()
+                .map(ScrubSchedule::deadline)
+                .filter(|_| matches!(self.phase, Phase::Running)),
             self.synced_marks.deadline(),
             self.cuts.deadline().filter(|_| self.phase.may_truncate()),
             retry(self.new_starts.deadline(), CheckpointKind::LogStart),

@@ -73,6 +73,8 @@ impl Partition {
                 // Before any other field of the answer: the rest is about a log that this one is not a prefix of.
                 if let Some(diverging) = answer.diverging {
                     self.on_diverging(log, diverging, answer.log_start, effects);
+                } else if self.ends_unverified_at(answer.log_start) {
+                    self.begin_cut(log, answer.log_start, true, effects);
                 } else {
                     self.take_records(log, answer, effects);
                 }

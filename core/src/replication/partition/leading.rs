@@ -22,6 +22,7 @@ impl Partition {
         if !log.planted.has(Planted::B18) {
             self.log.assign_epoch(log, self.assignment.epoch);
         }
+        self.log.limit_removal_offset();
         let rule = self.settings.rule;
         let leadership = Leadership::new(&self.assignment, self.log.end(), rule, log.now.instant);
         effects.events.push(Event::BecameLeader {
@@ -57,6 +58,9 @@ impl Partition {
     ) -> Result<(), FetchRefusal> {
         if brokers.is_stale(fetch.node, fetch.broker_epoch) {
             return Err(FetchRefusal::NotLeader);
+        }
+        if self.is_unverified(fetch) {
+            return Ok(());
         }
         let is_eligible = brokers.is_eligible(fetch.node, fetch.broker_epoch);
         let Role::Leading(leadership) = &mut self.role else {

@@ -8,6 +8,8 @@ mod following;
 mod leading;
 mod opening;
 mod removal;
+mod scrubbing;
+mod staleness;
 pub(super) mod tail_caches;
 mod truncated_tail;
 mod view;
@@ -15,6 +17,7 @@ mod watermark;
 
 pub use appending::{Acknowledged, AppendFailure, AppendRefusal};
 pub use duty::PartitionDuty;
+pub(crate) use staleness::Freshness;
 pub(crate) use truncated_tail::Elections;
 
 use std::sync::Arc;
@@ -26,10 +29,10 @@ use super::{
 };
 use crate::{
     event::{Event, OfflineReason, StartReason},
-    ids::{Offset, TopicPartition, Uuid},
+    ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
         FlushMark, FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId,
-        ReadOutcome, ReadRequest,
+        ReadOutcome, ReadRequest, Removals,
     },
     storage::Completion,
     time::{Instant, Timestamp},
@@ -105,6 +108,8 @@ pub struct Partition {
     tail_copy: Option<Box<truncated_tail::TailCopy>>,
     /// The log end at the last switch to `durable`.
     unflushed_end: Offset,
+    /// The leader epoch, and the state of that leader's log, in which this replica began to fetch from empty.
+    copy_source: Option<(Epoch, Removals)>,
     /// Set only by the planted bug B104.
     skips_fsync: bool,
 }
@@ -146,6 +151,7 @@ impl Partition {
             allows_unclean_election: false,
             tail_copy: None,
             unflushed_end: 0,
+            copy_source: None,
             skips_fsync: false,
         }
     }
@@ -316,6 +322,8 @@ impl Partition {
         match self.assignment.leader {
             // Records that are still on their way to the file may never get there, and an epoch begins where the log ends.
             Some(leader) if leader == self.assignment.local && self.is_writing() => {}
+            // Without the checkpoint, a crash would leave a log that seems to have lost its first segment.
+            Some(leader) if leader == self.assignment.local && self.unsettled_start.is_some() => {}
             Some(leader) if leader == self.assignment.local => self.lead(log, effects),
             Some(leader) => self.follow(log, leader, effects),
             None => {}

@@ -13,8 +13,8 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        Acks, AlterPartitionAsk, EpochEnd, FetchedPartition, FlushRule, PartitionAltered,
-        PartitionState, Readiness,
+        Acks, AlterPartitionAsk, EpochEnd, FetchedPartition, FlushRule, FollowerFetch,
+        PartitionAltered, PartitionState, Readiness,
     },
     storage::OpId,
     time::Instant,
@@ -282,5 +282,71 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
         old.work();
         let log = old.broker.partition().log();
         assert_eq!((log.start(), log.end()), (log_start, end_offset));
+    }
+}
+
+#[test]
+fn follower_that_ends_at_the_leaders_log_start_drops_its_uncommitted_records() {
+    let (mut controller, mut old) = leader_with_a_batch();
+    let log_start = old.broker.partition().log().end();
+    controller.partition.isr = vec![FOLLOWER];
+    old.hear_of(&controller, FOLLOWER);
+    old.work();
+    let partition = old.broker.partition();
+    assert!(partition.high_watermark() < log_start);
+    let Readiness::Fetch(sent) = partition.readiness(Instant::ORIGIN, PlantedSet::NONE) else {
+        panic!("a follower fetches");
+    };
+    // The new leader wrote other records at these offsets and deleted them, so it sees no divergence.
+    let response = FetchedPartition {
+        log_start,
+        high_watermark: log_start,
+        ..FetchedPartition::default()
+    };
+    old.broker.step(0, |partitions, context, slot| {
+        partitions.with(context, slot, |partition, log, effects| {
+            partition.on_fetched(log, &sent, &response, effects);
+            let visible = partition.log().start()..partition.high_watermark();
+            assert!(visible.is_empty(), "diverged records count as committed");
+            partition.cut(log, effects);
+        });
+    });
+    old.broker.turn(0, &old.disk);
+    old.work();
+    let log = old.broker.partition().log();
+    assert_eq!(
+        (log.start(), log.end(), log.latest_epoch()),
+        (log_start, log_start, None)
+    );
+}
+
+#[test]
+fn follower_with_records_below_the_leaders_log_start_does_not_join_the_isr() {
+    let mut controller = Controller::new(&REPLICAS[..2], 1);
+    let follower = Seat::new(&mut controller, FOLLOWER);
+    let mut leader = Seat::new(&mut controller, LEADER);
+    leader.learn(&controller);
+    leader.work();
+    assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 1));
+    leader.work();
+    let end = leader.broker.partition().log().end();
+    for log_start in [0, end] {
+        let fetch = FollowerFetch {
+            node: FOLLOWER,
+            broker_epoch: follower.broker.epoch,
+            fetch_offset: end,
+            log_start,
+        };
+        leader.broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, |partition, log, effects| {
+                partition.delete_before(log, end, effects)
+            });
+            partitions
+                .note_fetch(context, slot, &fetch)
+                .unwrap()
+                .unwrap();
+        });
+        leader.broker.turn(0, &leader.disk);
+        assert_eq!(leader.asked().is_some(), log_start == end);
     }
 }

@@ -98,19 +98,14 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
     let flushed = marks
         .get(topic_id, name.partition)
         .max(recovery_points.remove(&name).unwrap_or(0));
-    let log_start = offsets(&root.join(files::LOG_START))?
-        .remove(&name)
-        .unwrap_or(0);
+    let log_starts = offsets(&root.join(files::LOG_START))?;
+    let log_start = log_starts.get(&name).copied().unwrap_or(0);
     let scan = scan::scan(root, &name, log_start, flushed)?;
     print(format_args!(
         "{name}: valid records: {}",
         range(scan.start, scan.end)
     ))?;
-    if scan.end >= flushed {
-        print("No flushed record is corrupt or missing.")?;
-    } else {
-        describe_loss(&scan, flushed)?;
-    }
+    describe_loss(&scan, log_start, flushed)?;
     if !args.accept_data_loss {
         return print(
             "Nothing was changed. To recover the log, stop the broker and repeat this command with --accept-data-loss.",
@@ -129,6 +124,7 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
             .and_then(|()| sync(root))
             .map_err(|error| failure(&marker, error))?;
     }
+    advance_log_start(root, log_starts, &name, scan.start)?;
     // Records below the log start need not be readable.
     let keep = if scan.end > scan.start { scan.end } else { 0 };
     marks.advance(topic_id, name.partition, flushed);
@@ -145,7 +141,35 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
     ))
 }
 
-fn describe_loss(scan: &Scan, flushed: Offset) -> io::Result<()> {
+/// Accepts the loss of the first segments as a deletion.
+fn advance_log_start(
+    root: &Path,
+    mut log_starts: BTreeMap<TopicPartition, Offset>,
+    name: &TopicPartition,
+    start: Offset,
+) -> io::Result<()> {
+    if log_starts.insert(name.clone(), start).unwrap_or(0) == start {
+        return Ok(());
+    }
+    replace(
+        root,
+        files::LOG_START,
+        checkpoint::encode_offsets(&log_starts).as_bytes(),
+    )
+}
+
+fn describe_loss(scan: &Scan, log_start: Offset, flushed: Offset) -> io::Result<()> {
+    if scan.start > log_start {
+        print(format_args!(
+            "The first segment is missing. Recovery loses {} and advances the log start offset.",
+            range(log_start, scan.start)
+        ))?;
+    } else if scan.end >= flushed {
+        print("No flushed record is corrupt or missing.")?;
+    }
+    if scan.end >= flushed {
+        return Ok(());
+    }
     if let Some((segment, position)) = &scan.cut {
         print(format_args!(
             "The valid data ends at byte {position} of {segment}."

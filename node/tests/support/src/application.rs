@@ -152,6 +152,7 @@ impl Applications {
             "streams" => return self.java(&["WordCount"]),
             "java-848" => return self.java(&["-Dgroup.protocol=consumer", "Application"]),
             "confluent-kafka" | "confluent-kafka-848" => python("confluent_application.py"),
+            "table" => python("table.py"),
             "kafka-python" => python("kafka_python_application.py"),
             "aiokafka" => python("aiokafka_application.py"),
             "kafkajs" => ("node".into(), sources.join("js/application.js")),

@@ -330,6 +330,7 @@ impl Fetching {
             .get(slot)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         place.set_positions(partition);
+        place.set_removals(partition, self.sender.reader);
         let nearer = listener
             .filter(|_| services.reads_near)
             .and_then(|listener| {
@@ -386,6 +387,10 @@ impl Fetching {
                     return self.refuse(code);
                 }
                 if let Some(partition) = partition {
+                    // The records may be from before or after a removal that happened during the read.
+                    if place.set_removals(partition, self.sender.reader) {
+                        return self.refuse(ErrorCode::NotLeaderOrFollower);
+                    }
                     place.set_positions(partition);
                     // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
                     self.is_telling |= size > 0

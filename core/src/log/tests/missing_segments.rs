@@ -1,0 +1,136 @@
+//! A log that lacks a segment goes offline before it serves or compacts across the gap.
+
+use super::{
+    compaction::{clean, compacted, half_cleaned, rows},
+    disk::{Disk, Keep},
+    host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
+};
+use crate::{
+    event::{OfflineReason, StartReason},
+    ids::Offset,
+    log::{LogEvent, OpenHint},
+};
+
+/// Stops a log; returns its segments' base offsets too, and the hint that a broker would open it with.
+fn stop(host: Host) -> (Disk, OpenHint, Vec<Offset>) {
+    let bases = host
+        .log
+        .probe()
+        .segments
+        .iter()
+        .map(|(base, _)| *base)
+        .collect();
+    let (disk, mut hint) = host.stop();
+    (hint.fresh, hint.shared_name) = (Some(TOPIC_ID), true);
+    (disk, hint, bases)
+}
+
+fn without(disk: &Disk, base: Offset) -> Disk {
+    let mut disk = disk.clone();
+    for suffix in ["log", "index", "timeindex"] {
+        disk.damage(&dir().join(&format!("{base:020}.{suffix}")), None);
+    }
+    disk
+}
+
+fn is_missing(host: &Host) -> bool {
+    host.events.iter().any(|event| {
+        matches!(
+            event,
+            LogEvent::Offline {
+                reason: OfflineReason::Missing,
+                ..
+            }
+        )
+    })
+}
+
+#[test]
+fn any_missing_segment_of_a_compacted_log_is_noticed_by_a_reader_and_by_the_cleaner() {
+    let (disk, clean_hint, bases) = stop(half_cleaned());
+    assert!(bases.len() > 3, "{bases:?}");
+    let crashed = OpenHint {
+        clean: false,
+        ..clean_hint
+    };
+    for hint in [
+        clean_hint,
+        crashed,
+        OpenHint {
+            recovery_point: 0,
+            ..crashed
+        },
+    ] {
+        assert!(!rows(&mut Host::opened(disk.clone(), compacted(), hint)).is_empty());
+        for base in &bases {
+            let mut reader = Host::opened(without(&disk, *base), compacted(), hint);
+            assert!(
+                !reader.log.is_open() || reader.read_all().is_err(),
+                "{base} {hint:?}"
+            );
+            assert!(is_missing(&reader), "{base} {hint:?}");
+            let mut cleaner = Host::opened(without(&disk, *base), compacted(), hint);
+            clean(&mut cleaner);
+            assert!(is_missing(&cleaner), "{base} {hint:?}");
+        }
+    }
+}
+
+#[test]
+fn segment_that_was_read_before_does_not_lead_a_reader_past_the_gap() {
+    let (disk, hint, bases) = stop(half_cleaned());
+    let mut host = Host::opened(without(&disk, bases[1]), compacted(), hint);
+    for _ in 0..2 {
+        let request = host.request(0);
+        assert_eq!(host.read(request).unwrap().next_offset, bases[1]);
+    }
+}
+
+fn starting_at_five() -> Host {
+    let mut host = Host::opened(Disk::new(), small_config(), fresh());
+    host.with(|log, cx| log.truncate_fully_and_start_at(cx, 5));
+    host.flush_all();
+    for at in 0..26 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.flush_all();
+    host
+}
+
+#[test]
+fn lost_first_segment_is_not_taken_for_a_deletion_at_any_log_start() {
+    let (disk, hint, bases) = stop(starting_at_five());
+    let disk = without(&disk, bases[0]);
+    assert!(is_missing(&Host::opened(
+        disk.clone(),
+        small_config(),
+        hint
+    )));
+    let unsynced = OpenHint {
+        clean: false,
+        recovery_point: 5,
+        synced: 5,
+        ..hint
+    };
+    let host = Host::opened(disk, small_config(), unsynced);
+    assert!(host.log.is_open());
+    assert_eq!((host.log.start(), host.log.end()), (5, 5));
+    assert!(
+        host.files()
+            .contains_key(&format!("{:020}.log.stray", bases[1]))
+    );
+}
+
+#[test]
+fn deleted_segments_are_not_missing_even_without_the_log_start_checkpoint() {
+    let mut host = starting_at_five();
+    let start = host.log.probe().segments[2].0 + 1;
+    host.with(|log, cx| log.delete_before(cx, start, StartReason::DeleteRecords));
+    let (mut disk, hint, _) = stop(host);
+    disk.crash(Keep::None);
+    for log_start in [start, 0] {
+        let host = Host::opened(disk.clone(), small_config(), OpenHint { log_start, ..hint });
+        assert!(host.log.is_open());
+        assert_eq!(host.log.end(), hint.synced);
+    }
+}

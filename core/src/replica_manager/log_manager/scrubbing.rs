@@ -1,0 +1,155 @@
+//! Paces the scrub: rounds over all logs, with one read at a time and a pause in proportion to its size.
+
+use std::collections::VecDeque;
+
+use crate::{
+    cluster::Cluster,
+    controller::features::Capability,
+    event::Event,
+    log::ScrubStep,
+    replica_manager::Env,
+    replication::{PartitionState, Partitions, SlotId},
+    time::Instant,
+};
+
+/// Bounds the work of one turn.
+const CHUNK_BYTES_MAX: u32 = 256 << 10;
+/// A smaller read still costs a page.
+const CHUNK_BYTES_MIN: u32 = 4 << 10;
+/// How many logs one turn visits.
+const LOGS_MAX: usize = 64;
+/// The pause for a log that is busy.
+const RETRY_MS: u64 = 10;
+/// The pause before the first round, which leaves the disk to recovery, and between checks while the scrub is off.
+const IDLE_MS: u64 = 60_000;
+
+/// What the background scrub has done since the broker started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ScrubTotals {
+    /// The bytes read.
+    pub bytes: u64,
+    /// The completed rounds over all logs.
+    pub rounds: u64,
+    /// How often it found a log corrupt, incomplete or unreadable.
+    pub failures: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct ScrubSchedule {
+    due: Instant,
+    /// The logs that remain in this round; empty between rounds.
+    queue: VecDeque<SlotId>,
+    totals: ScrubTotals,
+    at_round_start: ScrubTotals,
+}
+
+impl ScrubSchedule {
+    pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
+        Self {
+            due: now.plus_millis(interval_ms(cluster).min(IDLE_MS)),
+            queue: VecDeque::new(),
+            totals: ScrubTotals::default(),
+            at_round_start: ScrubTotals::default(),
+        }
+    }
+
+    pub(super) const fn deadline(&self) -> Instant {
+        self.due
+    }
+
+    pub(super) const fn totals(&self) -> ScrubTotals {
+        self.totals
+    }
+
+    pub(super) fn on_timeout(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
+        let now = env.io.now.instant;
+        if self.due <= now {
+            self.due = now.plus_millis(self.advance(env, partitions));
+        }
+    }
+
+    /// Returns the pause before the next step.
+    fn advance(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) -> u64 {
+        let rate = number(env.cluster(), "seedlog.scrub.bytes.per.second");
+        if rate == 0 {
+            return interval_ms(env.cluster()).min(IDLE_MS);
+        }
+        if self.queue.is_empty() {
+            self.start_round(env, partitions);
+        }
+        let chunk_bytes = u32::try_from(rate)
+            .unwrap_or(u32::MAX)
+            .clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+        for _ in 0..LOGS_MAX {
+            let Some(&slot) = self.queue.front() else {
+                break;
+            };
+            match scrub(env, partitions, slot, chunk_bytes) {
+                ScrubStep::Read(bytes) => {
+                    self.totals.bytes += u64::from(bytes);
+                    return (u64::from(bytes.max(CHUNK_BYTES_MIN)) * 1_000).div_ceil(rate);
+                }
+                ScrubStep::Wait => return RETRY_MS,
+                ScrubStep::Done => {}
+                ScrubStep::Found(_) => self.totals.failures += 1,
+            }
+            self.queue.pop_front();
+        }
+        if !self.queue.is_empty() {
+            return 1;
+        }
+        self.totals.rounds += 1;
+        env.emit(Event::ScrubCompleted {
+            bytes: self.totals.bytes - self.at_round_start.bytes,
+            failures: self.totals.failures - self.at_round_start.failures,
+        });
+        interval_ms(env.cluster())
+    }
+
+    fn start_round(&mut self, env: &Env<'_>, partitions: &Partitions) {
+        self.at_round_start = self.totals;
+        self.queue = partitions.iter().map(|(slot, _)| slot).collect();
+        // The position is not stored, so a broker that restarts often must not always begin with the same log.
+        let now_ms = usize::try_from(env.io.now.wall.as_millis()).unwrap_or(0);
+        self.queue
+            .rotate_left(now_ms.checked_rem(self.queue.len()).unwrap_or(0));
+    }
+}
+
+fn scrub(
+    env: &mut Env<'_>,
+    partitions: &mut Partitions,
+    slot: SlotId,
+    chunk_bytes: u32,
+) -> ScrubStep {
+    let Some(partition) = partitions.get(slot).filter(|it| !it.log().is_uncreated()) else {
+        return ScrubStep::Done;
+    };
+    match partition.state() {
+        PartitionState::Offline(_) | PartitionState::Deleted => ScrubStep::Done,
+        PartitionState::Closed | PartitionState::Opening => {
+            partitions.open(&mut env.io, slot);
+            ScrubStep::Wait
+        }
+        PartitionState::Open => {
+            let supports_repair = env.cluster().image().supports(Capability::ReplicaRepair);
+            partitions
+                .with(&mut env.io, slot, |partition, log, effects| {
+                    partition.scrub(log, chunk_bytes, supports_repair, effects)
+                })
+                .expect("the partition exists")
+        }
+    }
+}
+
+fn interval_ms(cluster: &Cluster) -> u64 {
+    number(cluster, "seedlog.scrub.interval.ms")
+}
+
+fn number(cluster: &Cluster, name: &str) -> u64 {
+    cluster
+        .layers()
+        .broker_number(name)
+        .map_or(0, i64::unsigned_abs)
+}

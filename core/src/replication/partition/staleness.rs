@@ -1,0 +1,71 @@
+//! Follower logs that the leader's records cannot bring up to date, although offsets and epochs agree.
+//!
+//! - A log that ends below the leader's removal offset may hold a deleted key or an aborted record for good. It is exempt only
+//!   while it is being fetched from empty, in one leader epoch and with no further removal.
+//! - A log that ends at the leader's log start offset cannot be checked for divergence: the leader has no epochs below it.
+
+use super::{Partition, Role};
+use crate::{
+    ids::Offset,
+    log::{LogContext, Removals},
+    replication::{Effects, FetchPosition, FollowerFetch},
+};
+
+/// What a follower does with a response from below the leader's removal offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Freshness {
+    /// Append its records.
+    Fresh,
+    /// Drop it; the follower fetches again if it needs to.
+    Retry,
+    /// Drop it, and replace the log with an empty one.
+    Stale,
+}
+
+impl Partition {
+    pub(crate) const fn enable_removal_offset(&mut self) {
+        self.log.enable_removal_offset();
+    }
+
+    /// Decides on the response to a fetch from `sent`, before [`Self::on_fetched`].
+    pub(crate) fn check_freshness(
+        &mut self,
+        log: &mut LogContext<'_>,
+        sent: &FetchPosition,
+        leader: Removals,
+        effects: &mut Effects,
+    ) -> Freshness {
+        let is_current = matches!(&self.role, Role::Following(following) if following.is_current(&self.log, sent));
+        if !is_current || self.is_sealed || self.awaits_watermark {
+            return Freshness::Retry;
+        }
+        let source = Some((self.assignment.epoch, leader));
+        if self.log.start() == self.log.end() && !self.log.has_open_transaction() {
+            self.copy_source = source;
+        }
+        let freshness = if self.copy_source != source {
+            Freshness::Stale
+        } else if self.log.raise_removal_offset(log, leader.end) {
+            return Freshness::Fresh;
+        } else {
+            Freshness::Retry
+        };
+        self.pause_following(log);
+        self.settle(log, effects);
+        freshness
+    }
+
+    /// Returns whether this follower has uncommitted records that a leader whose log starts at `leader_start` cannot verify.
+    pub(super) fn ends_unverified_at(&self, leader_start: Offset) -> bool {
+        self.log.end() == leader_start
+            && self.high_watermark < leader_start
+            && !self.assignment.isr.contains(&self.assignment.local)
+    }
+
+    /// Returns whether a follower must not join the ISR before it has dropped its records, which this leader cannot verify.
+    pub(super) fn is_unverified(&self, fetch: &FollowerFetch) -> bool {
+        fetch.fetch_offset == self.log.start()
+            && (0..fetch.fetch_offset).contains(&fetch.log_start)
+            && !self.assignment.isr.contains(&fetch.node)
+    }
+}

@@ -1,0 +1,49 @@
+//! The log lines of compaction and of the scrub.
+
+use seedlog_core::event::Event;
+
+pub(super) fn log(event: &Event) {
+    match event {
+        Event::LogCompacted {
+            partition,
+            end,
+            bytes_before,
+            bytes_after,
+        } => tracing::info!(%partition, end, bytes_before, bytes_after, "compacted log"),
+        Event::CompactionFailed { partition, reason } => {
+            tracing::warn!(%partition, reason, "compaction failed and will be retried")
+        }
+        Event::StaleReplicaReplaced {
+            partition,
+            end,
+            removal_offset,
+            directory,
+        } => tracing::warn!(
+            %partition, end, removal_offset, %directory,
+            "replica missed tombstones or markers that the leader has removed; fetching it again from empty"
+        ),
+        Event::ScrubFailed {
+            partition,
+            file,
+            at,
+            reason,
+            goes_offline: true,
+        } => {
+            tracing::error!(%partition, %file, at, %reason, "scrub found a bad segment")
+        }
+        Event::ScrubFailed {
+            partition,
+            file,
+            at,
+            reason,
+            ..
+        } => tracing::error!(
+            %partition, %file, at, %reason,
+            "scrub found a bad segment that cannot be repaired now; the replica stays in service"
+        ),
+        Event::ScrubCompleted { bytes, failures } => {
+            tracing::info!(bytes, failures, "scrub completed")
+        }
+        other => unreachable!("not a maintenance event: {other:?}"),
+    }
+}
