@@ -232,6 +232,11 @@ pub const DRILLS: &[Drill] = &[
     cluster(Planted::B73, &["OffsetDurable"]),
     single(Planted::B73c, &["CommitFenced"]),
     single(Planted::B78, &["duplicate"]),
+    cluster(Planted::B150, &["Availability", "LeaderElected"]),
+    cluster(
+        Planted::B151,
+        &["UncleanExclusion", "LeaderCompleteness", "Durability"],
+    ),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

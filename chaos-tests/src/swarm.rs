@@ -61,8 +61,8 @@ impl Family {
 
         let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_transactions(scenario, seed);
-
-        nemesis::with_audits(scenario, seed)
+        let scenario = nemesis::with_audits(scenario, seed);
+        nemesis::with_disasters(scenario, seed)
     }
 
     /// Draws the scenario of a seed without idempotent producers and groups.

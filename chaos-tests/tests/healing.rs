@@ -7,7 +7,7 @@ use seedlog_sim::{
     disk::{Damage, Survival},
     history::Acks,
     network::{Cut, Ends},
-    plan::{Aim, Fault, Glob, LinkFault, Order},
+    plan::{Aim, Fault, Glob, LinkFault, Order, PlannedDiskFault},
     random::Streams,
     scenario::{Producers, Rule, Scenario},
     workload::{Producer, ProducerProfile},
@@ -325,4 +325,71 @@ const READ_ERROR_THEN_RESTART: &str = r#"
 #[test]
 fn only_replica_serves_no_stale_high_watermark_before_it_leads() {
     seedlog_chaos_tests::regression::check(file!(), READ_ERROR_THEN_RESTART);
+}
+
+fn outage(scenario: Scenario, at: u64) -> Scenario {
+    (0..3).fold(scenario, |scenario, node| {
+        scenario.fault_at(at, Fault::Crash { node, down_ms: 100 })
+    })
+}
+
+#[test]
+fn two_nodes_serve_everything_after_an_outage() {
+    for node in 0..3 {
+        let scenario = scenario("two_nodes_serve_everything_after_an_outage", 3)
+            .replication(3, 1)
+            .lasting_ms(5_000);
+        let reports = check(
+            1,
+            &outage(scenario, 3_000).fault_at(3_000, Fault::NeverReturn { node }),
+        );
+        assert_eq!(effective(&reports, "never-returns"), reports.len() as u64);
+        let mut allowed = reports
+            .iter()
+            .flat_map(|report| report.findings.allowed.keys());
+        assert!(allowed.all(|what| what.starts_with("node exempt")));
+    }
+}
+
+#[test]
+fn one_disk_that_goes_back_in_an_outage_loses_nothing() {
+    let node = 2;
+    let restore = |directory| Fault::Restore {
+        node,
+        directory,
+        down_ms: 1,
+    };
+    let lie = Fault::Disk {
+        node,
+        fault: PlannedDiskFault::LieAboutLogs { for_ms: 5_000 },
+    };
+    let power_loss = Fault::PowerLoss {
+        node,
+        down_ms: 1,
+        survival: Survival::Nothing,
+    };
+    for (kind, first, second) in [
+        ("disk-restored", Fault::Snapshot { node }, restore(None)),
+        (
+            "directory-restored",
+            Fault::Snapshot { node },
+            restore(Some(Glob::any())),
+        ),
+        ("lying-sync", lie, power_loss),
+    ] {
+        let scenario = scenario("one_disk_that_goes_back_in_an_outage_loses_nothing", 3)
+            .replication(3, 1)
+            .lasting_ms(5_000);
+        let reports = check(
+            1,
+            &outage(scenario, 3_000)
+                .fault_at(1_500, first)
+                .fault_at(3_000, second),
+        );
+        assert_eq!(effective(&reports, kind), reports.len() as u64);
+        let mut allowed = reports
+            .iter()
+            .flat_map(|report| report.findings.allowed.keys());
+        assert!(allowed.all(|what| !what.contains("record")), "{kind}");
+    }
 }

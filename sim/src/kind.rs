@@ -95,6 +95,8 @@ pub const KINDS: &[&str] = &[
     "link-refused",
     "link-hang",
     "link-slow",
+    "directory-restored",
+    "lying-sync",
 ];
 
 /// The kinds that only a cluster of several brokers knows, beside [`KINDS`].
@@ -114,4 +116,7 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "standing-crash",
     "standing-cut",
     "standing-slow",
+    "disk-restored",
+    "never-returns",
+    "majority-lost",
 ];

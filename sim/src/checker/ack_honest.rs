@@ -34,11 +34,13 @@ impl Checker for AckHonest {
             let before = self.looked.insert((*node, place), now).unwrap_or_default();
             let is_over = ghost.is_overtaken(place, partition.leader_epoch);
             let is_only = ghost.promise(place).copies == 1;
-            if now <= before || is_only || is_over || ghost.is_damaged(place) {
+            if now <= before || is_only || is_over {
                 continue;
             }
             for member in partition.isr.iter().filter_map(|id| ghost.node(*id)) {
-                let excused = ghost.is_beyond(member) || ghost.has_gap(member, place);
+                let excused = ghost.is_beyond(member)
+                    || ghost.has_gap(member, place)
+                    || ghost.is_corrupt_on(member, place);
                 let safe = ghost.safe_end(member, place, partition.leader_epoch);
                 if !excused && safe.is_some_and(|safe| safe < now) {
                     if ghost
@@ -48,7 +50,7 @@ impl Checker for AckHonest {
                         verdict.allow("leader's ISR predates the re-adding of a replica");
                         continue;
                     }
-                    if ghost.was_given_up_after(place, partition.leader_epoch, now) {
+                    if ghost.was_deposed_after_loss(place, partition.leader_epoch, now) {
                         verdict.allow("deposed leader counted a fetch from before an allowed loss");
                         continue;
                     }

@@ -58,7 +58,7 @@ impl Checker for AlterPartitionClears {
             let for_nanos = verdict.at().as_nanos().saturating_sub(since.as_nanos());
             for_nanos > IN_FLIGHT_NANOS_MAX
                 && !ghost.places().is_gone(*place)
-                && !ghost.is_damaged(*place)
+                && !ghost.is_corrupt_everywhere(*place)
                 && !ghost.is_offline(*place)
                 && !ghost.is_beyond_any()
                 && !ghost.is_left_behind(*node)

@@ -188,6 +188,17 @@ impl<C: Checker> Bench<C> {
         self.see(&Seen::Probe { node, probe, disk });
     }
 
+    pub(super) fn show_disks(&mut self) {
+        let disk = |node| self.other_disks.get(&node).unwrap_or(&self.disk);
+        let disks: Vec<&Disk> = (0..self.ghost.nodes()).map(disk).collect();
+        let mut verdict = Verdict::new("bench", moment(self.now), &mut self.findings);
+        self.checker.see_disks(&self.ghost, &disks, &mut verdict);
+    }
+
+    pub(super) const fn ghost(&self) -> &Ghost {
+        &self.ghost
+    }
+
     /// The machine loses power: all that `before` has and the disk has not is lost.
     pub(super) fn lose_power(&mut self, before: &LogView) {
         let loss = Loss {

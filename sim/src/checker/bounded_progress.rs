@@ -179,7 +179,8 @@ fn due(
             .is_some_and(|copy| copy.runs && copy.epoch == replica.leader_epoch);
         if other == node {
             health(node).running_since()
-        } else if follows && !ghost.is_offline_on(other, place) {
+        } else if follows && !ghost.is_offline_on(other, place) && !ghost.is_stranded(other, place)
+        {
             health(node)
                 .healthy_since()
                 .max(health(other).healthy_since())
@@ -222,11 +223,29 @@ fn due(
         } else {
             Wait::Commit
         };
-        let since = members().map(linked_since).max().unwrap_or(SimTime::START);
+        let mut since = members().map(linked_since).max().unwrap_or(SimTime::START);
+        if replica.is_isr_changing
+            && ghost.has_dropped_holder(place, &members().collect::<Vec<_>>())
+        {
+            since = since.max(has_controller_since(ghost, node));
+        }
         waits.push((wait(replica.high_watermark), since));
     }
     waits.retain(|(_, since)| *since != SimTime::NEVER);
     waits
+}
+
+/// Returns since when a node can reach a controller, which it needs for its first commit without a replica.
+fn has_controller_since(ghost: &Ghost, node: usize) -> SimTime {
+    let since = |node| ghost.health.of(node).healthy_since();
+    let times = (0..ghost.nodes()).map(since);
+    let quorum = times
+        .filter(|time| ghost.is_quorum(|voter| since(voter) <= *time))
+        .min();
+    quorum
+        .unwrap_or(SimTime::NEVER)
+        .max(since(node))
+        .plus_millis(FAILOVER_MS)
 }
 
 /// Whether a follower outside the ISR may hold the high watermark. One that has been down for the lag time cannot.

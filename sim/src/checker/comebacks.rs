@@ -72,7 +72,8 @@ impl Comebacks {
         let places = ghost.places();
         let place = places.by_id(topic_id, partition)?;
         let node = ghost.node(member)?;
-        let is_excused = ghost.is_beyond(node) || ghost.is_damaged(place) || places.is_gone(place);
+        let is_excused =
+            ghost.is_beyond(node) || ghost.is_corrupt_on(node, place) || places.is_gone(place);
         if is_excused || self.unheard.contains(&node) {
             return None;
         }

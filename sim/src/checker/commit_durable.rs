@@ -169,7 +169,7 @@ impl CommitDurable {
         };
         // A follower takes over a watermark that need not rest on its own copy.
         let follows = ghost.promise(place).copies > 1 && !probe.leads;
-        if probe.offline || follows || ghost.is_damaged(place) {
+        if probe.offline || follows || ghost.is_corrupt_on(node, place) {
             return;
         }
         let now = (probe.high_watermark, probe.durable);
@@ -205,7 +205,10 @@ fn acknowledged(
     verdict: &mut Verdict<'_>,
 ) {
     let place = write.place;
-    if write.acks == Acks::None || ghost.is_damaged(place) || acked.base < ghost.start(place) {
+    if write.acks == Acks::None
+        || ghost.is_corrupt_on(cause.node, place)
+        || acked.base < ghost.start(place)
+    {
         return;
     }
     let folder = ghost.places().folder(place);

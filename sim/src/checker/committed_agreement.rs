@@ -61,7 +61,7 @@ impl CommittedAgreement {
     ) {
         let agreed = self.agreed.entry((node, place)).or_insert(0);
         let until = probe.high_watermark.min(ghost.committed_end(place));
-        if until <= *agreed || ghost.is_damaged(place) {
+        if until <= *agreed || ghost.is_corrupt_on(node, place) {
             return;
         }
         let from = (*agreed).max(probe.start);

@@ -51,7 +51,7 @@ pub(super) struct CommitReachesEnd {
 fn demanded(ghost: &Ghost) -> impl Iterator<Item = Place> {
     let places = ghost.places().all();
     places.filter(|place| {
-        let is_whole = !ghost.is_damaged(*place) && !ghost.is_offline(*place);
+        let is_whole = !ghost.is_corrupt_everywhere(*place) && !ghost.is_offline(*place);
         let can_go_on = ghost.can_go_on(*place) && !ghost.is_beyond_any();
         ghost.promise(*place).copies > 1 && is_whole && can_go_on
     })
@@ -168,7 +168,9 @@ impl Checker for IsrRegrow {
             let all = ghost.promise(place).copies - ghost.offline_copies(place);
             let serves = |node| self.ready.contains(&node) && !ghost.is_left_behind(node);
             let is_whole = (0..ghost.nodes()).all(serves);
-            let running = if is_whole { all.max(seen) } else { seen };
+            let stranded =
+                running(ghost, place).filter(|(node, _)| ghost.is_stranded(*node, place));
+            let running = if is_whole { all.max(seen) } else { seen } - stranded.count();
             let Some((node, copy)) = leader(ghost, place) else {
                 continue;
             };

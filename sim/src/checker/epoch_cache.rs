@@ -58,7 +58,7 @@ impl Checker for EpochCache {
                         *led_in == leads_in && *table == partition.epochs
                     };
                     let looked = self.looked.get(&(*node, place));
-                    if !looked.is_some_and(is_known) && !ghost.is_damaged(place) {
+                    if !looked.is_some_and(is_known) && !ghost.is_corrupt_on(*node, place) {
                         let now = (leads_in, partition.epochs.clone());
                         self.looked.insert((*node, place), now);
                         compare(ghost, place, partition, disk, verdict);

@@ -25,14 +25,13 @@ impl Checker for Exemptions {
     }
 
     fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        for _ in ghost
-            .places()
-            .all()
-            .filter(|place| ghost.has_lost_last_leader(*place))
-        {
-            verdict.allow(
-                "partition leaderless after its last eligible replica was wiped or corrupted",
-            );
+        for place in ghost.places().all() {
+            if !ghost.must_have_leader(place) {
+                verdict.allow("partition without enough intact live replicas to elect a leader");
+            }
+            if (0..ghost.nodes()).any(|node| ghost.is_stranded(node, place)) {
+                verdict.allow("replica keeps records that left the log beyond the fault budget");
+            }
         }
     }
 
@@ -63,7 +62,7 @@ impl Checker for Exemptions {
                     ),
                 },
                 NodeChange::Damaged(done) if done.path.ends_with(".log") => {
-                    verdict.allow("partition exempt while a segment is corrupt")
+                    verdict.allow("replica exempt while a segment is corrupt")
                 }
                 NodeChange::Wiped => {
                     verdict.allow("replicas of a wiped node exempt until it serves again")
@@ -111,8 +110,8 @@ fn offline_cause(
 fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
     let health = ghost.health.of(node);
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
-    // A corrupt segment of a topic only takes its replica offline.
-    let is_fatal = |path: &String| !path.ends_with(".log") || path.starts_with(METADATA_FOLDER);
+    // A corrupt file of a topic only takes its replica offline.
+    let is_fatal = |path: &String| !path.contains('/') || path.starts_with(METADATA_FOLDER);
     if health.has_io_error(None, verdict.at()) {
         Some("exit after an injected I/O error")
     } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {

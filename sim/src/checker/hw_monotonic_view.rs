@@ -74,10 +74,11 @@ impl HwMonotonicView {
                 self.forgive(ghost, node, at, at)
             }
             NodeChange::Damaged(_) => {
+                self.forgive(ghost, node, at, at);
                 for place in ghost
                     .places()
                     .all()
-                    .filter(|place| ghost.is_damaged(*place))
+                    .filter(|place| ghost.is_corrupt_everywhere(*place))
                 {
                     self.told.insert(
                         place,
@@ -205,7 +206,8 @@ impl HwMonotonicView {
     fn answer(&mut self, ghost: &Ghost, place: Place, answer: Answer, verdict: &mut Verdict<'_>) {
         let told = self.told.entry(place).or_default();
         let Answer { epoch, asked, .. } = answer;
-        if answer.left <= told.since || ghost.is_beyond_any() || ghost.is_damaged(place) {
+        if answer.left <= told.since || ghost.is_beyond_any() || ghost.is_corrupt_everywhere(place)
+        {
             return;
         }
         for (what, value, heard, first) in [

@@ -18,6 +18,8 @@ pub struct Jury {
     applications: ApplicationCheckers,
     findings: Findings,
     diff: ProbeDiff,
+    /// When the checkers last saw all disks, and the committed end of the metadata log then.
+    disks_seen: (SimTime, i64),
 }
 
 impl Jury {
@@ -30,6 +32,7 @@ impl Jury {
             applications: ApplicationCheckers::new(Vec::new(), false),
             findings: Findings::default(),
             diff: ProbeDiff::default(),
+            disks_seen: (SimTime::START, 0),
         }
     }
 
@@ -102,6 +105,19 @@ impl Jury {
                     &mut verdict,
                 );
             }
+        }
+    }
+
+    pub(crate) fn wants_disks(&self, now: SimTime) -> bool {
+        let (at, metadata_end) = self.disks_seen;
+        at.plus_millis(1_000) <= now || metadata_end != self.ghost.metadata_committed_end()
+    }
+
+    pub(crate) fn see_disks(&mut self, moment: Moment, disks: &[&Disk]) {
+        self.disks_seen = (moment.at, self.ghost.metadata_committed_end());
+        for checker in &mut self.checkers {
+            let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
+            checker.see_disks(&self.ghost, disks, &mut verdict);
         }
     }
 

@@ -54,7 +54,7 @@ fn compare(
     disk: &Disk,
     verdict: &mut Verdict<'_>,
 ) {
-    if ghost.is_beyond(node) || ghost.is_damaged(place) {
+    if ghost.is_beyond(node) || ghost.is_corrupt_on(node, place) {
         return;
     }
     let marks = ghost::marks_from(disk, &places::folder(&probe.partition), probe.start);

@@ -82,7 +82,7 @@ impl LinearRead {
             return;
         };
         let excuse = ghost.excuse(place, end, acknowledged.left);
-        if end >= acknowledged.end || excuse.is_some() || ghost.is_damaged(place) {
+        if end >= acknowledged.end || excuse.is_some() || ghost.is_corrupt_everywhere(place) {
             return;
         }
         if cause.is_some_and(|cause| is_deposed(ghost, place, cause)) {

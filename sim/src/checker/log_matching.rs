@@ -27,8 +27,7 @@ impl Checker for LogMatching {
             .iter()
             .filter_map(|partition| partition.place)
         {
-            let mismatch = ghost.mismatch(place).filter(|_| !ghost.is_damaged(place));
-            if let Some(mismatch) = mismatch {
+            if let Some(mismatch) = ghost.mismatch(place) {
                 verdict.fail(
                     "what has the same epoch and offset on two copies is the same, and so is all before it",
                     format!("node {node} {}: {mismatch}", ghost.places().partition(place)),

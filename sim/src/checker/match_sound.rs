@@ -121,7 +121,7 @@ impl MatchSound {
             let is_excused = copy.epoch > epoch
                 || ghost.is_beyond(follower)
                 || ghost.has_gap(follower, place)
-                || ghost.is_damaged(place);
+                || ghost.is_corrupt_on(follower, place);
             // A log that begins within a batch is begun anew with the whole of it: it goes back over what is deleted.
             let held = copy.end.max(probe.start).max(ghost.start(place));
             if *end > held && !is_excused {

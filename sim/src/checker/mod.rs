@@ -21,6 +21,7 @@ mod ack_honest;
 mod ack_offset;
 mod alter_partition_clears;
 mod application;
+mod availability;
 #[cfg(test)]
 mod bench;
 mod bounded_progress;
@@ -31,11 +32,14 @@ mod committed_agreement;
 mod config_safety;
 mod converges;
 mod duplicate;
+mod durability;
 mod election_safety;
 mod epoch_cache;
 mod exemptions;
 mod fit_members;
 mod healing;
+#[cfg(test)]
+mod histories;
 mod hw_monotonic_view;
 mod hw_sound;
 mod identity_rule;
@@ -232,6 +236,10 @@ pub trait Checker: fmt::Debug {
     }
     /// Looks at one thing that happened; the ghost knows of it already.
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>);
+    /// Looks at the disks of all nodes: after each [`Seen::Node`], after new metadata, and once per second.
+    fn see_disks(&mut self, ghost: &Ghost, disks: &[&Disk], verdict: &mut Verdict<'_>) {
+        let _ = (ghost, disks, verdict);
+    }
     /// Judges the whole run, after the drain.
     fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
         let _ = (ghost, verdict);
@@ -343,6 +351,8 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<hw_sound::HwSound>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
+        Box::<durability::Durability>::default(),
+        Box::<availability::Availability>::default(),
         Box::new(exemptions::Exemptions),
         Box::new(healing::Healing::default()),
         Box::<pipeline_order::PipelineOrder>::default(),

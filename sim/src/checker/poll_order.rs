@@ -165,7 +165,7 @@ fn is_right(
     let lost = ghost.lost_since(place, SimTime::START).filter(|_| is_lost);
     if at < ghost.start(place)
         || lost.is_some_and(|lost| lost < at)
-        || ghost.is_damaged(place)
+        || ghost.is_corrupt_everywhere(place)
         || ghost.is_beyond_any()
     {
         return true;

@@ -30,7 +30,7 @@ impl Checker for ReadRepeat {
         else {
             return;
         };
-        if ghost.promise(*place).copies == 1 || ghost.is_damaged(*place) {
+        if ghost.promise(*place).copies == 1 || ghost.is_corrupt_everywhere(*place) {
             return;
         }
         let left = cause.map_or(verdict.at(), |cause| cause.left);

@@ -145,7 +145,7 @@ impl RecoveryOracle {
         let left = left.as_slice();
         let name = ghost.places().partition(place);
         // Past bytes that went bad, what was never synced is beyond every promise.
-        let only_synced = by_power || ghost.is_damaged(place);
+        let only_synced = by_power || ghost.is_corrupt_on(node, place);
         let kept = kept(left, ghost.start(place), only_synced);
         let now = ghost::view(ghost.places(), disk)
             .remove(&place)
@@ -161,7 +161,7 @@ impl RecoveryOracle {
                 verdict.allow(past_mark(ghost, place));
                 return;
             }
-            if cut || (!there.contains(&mark.digest) && !ghost.is_damaged(place)) {
+            if cut || (!there.contains(&mark.digest) && !ghost.is_corrupt_on(node, place)) {
                 let was = if mark.durable.is_some() {
                     "synced"
                 } else {
@@ -189,7 +189,7 @@ impl RecoveryOracle {
                 );
             }
         }
-        if ghost.is_damaged(place) {
+        if ghost.is_corrupt_on(node, place) {
             // What went bad at rest is not what was written.
             return;
         }

@@ -35,12 +35,14 @@ impl Checker for StrongIsr {
             };
             let committed = ghost.committed_end(place);
             let now = (committed, isr.partition_epoch);
-            if self.looked.insert(place, now) == Some(now) || ghost.is_damaged(place) {
+            if self.looked.insert(place, now) == Some(now) {
                 continue;
             }
             for member in isr.members.iter().copied() {
                 // A copy that lost records with its power waits to be taken out: it is UncleanExclusion's.
-                let excused = ghost.is_beyond(member) || ghost.has_gap(member, place);
+                let excused = ghost.is_beyond(member)
+                    || ghost.has_gap(member, place)
+                    || ghost.is_corrupt_on(member, place);
                 let end = ghost.log_end(member, place);
                 if !excused && end.is_some_and(|end| end.max(ghost.start(place)) < committed) {
                     verdict.fail(

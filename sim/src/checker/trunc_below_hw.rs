@@ -37,7 +37,7 @@ impl Checker for TruncBelowHw {
                     let committed = ghost.committed_under(place, partition.leader_epoch);
                     // What is no longer committed was lost with leave; what the log start passed is trimmed.
                     let before = before.unwrap_or_default().min(committed);
-                    let excused = ghost.is_beyond(*node) || ghost.is_damaged(place);
+                    let excused = ghost.is_beyond(*node) || ghost.is_corrupt_on(*node, place);
                     if now < before && partition.end.max(ghost.start(place)) < before && !excused {
                         verdict.fail(
                             "a replica never truncates committed records",
@@ -56,6 +56,7 @@ impl Checker for TruncBelowHw {
                     NodeChange::LostPower { .. }
                     | NodeChange::LostDirty { .. }
                     | NodeChange::Wiped
+                    | NodeChange::Damaged(_)
                     | NodeChange::Restored { .. },
                 ..
             } => self.held.retain(|(known, _), _| known != node),

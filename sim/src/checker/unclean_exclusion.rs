@@ -1,8 +1,5 @@
-//! UncleanExclusion: a copy that lost committed records leads only when it has them again, and no leader that may miss some is
-//! elected unless an operator or the topic's configuration asks for it, or nobody else is left.
-//!
-//! Nobody is left once the broker of every eligible copy restarted uncleanly (KIP-966): the last leader is elected then. What it
-//! lost may go under `replicated`; under `durable` nobody lost anything, and a leader that misses something is wrong all the same.
+//! UncleanExclusion: a replica that lacks guaranteed records neither leads nor is elected uncleanly, unless an operator or the
+//! topic's configuration accepts the loss.
 
 use std::collections::BTreeMap;
 
@@ -84,25 +81,26 @@ fn judge(
         ghost.places().partition(place),
         epoch.0
     );
-    if *ruling != Ruling::Allowed {
-        verdict.fail(
-            "a leader that may miss committed records is elected only on request, or when nobody else is left",
-            format!("{told}: {ruling:?}"),
-        );
+    if *ruling == Ruling::Allowed {
         return;
     }
-    // Its report may still be on the way. It fails the check above if it serves as the leader.
-    if leader.is_some_and(|elected| ghost.is_corrupt_on(elected, place)) {
-        return verdict.allow("corrupt replica elected before its report arrived");
+    // It may have lost the records after the decision. It fails the check above if it serves as the leader.
+    let has_failed = |node| {
+        ghost.is_corrupt_on(node, place)
+            || ghost.has_lost_dirty_pages(node)
+            || ghost.has_gap(node, place) && !ghost.health.of(node).is_ready()
+    };
+    if leader.is_some_and(has_failed) {
+        return verdict.allow("replica elected before the controller could know of its fault");
     }
-    let committed = ghost.committed_end(place);
-    let end = leader.and_then(|elected| ghost.log_end(elected, place));
-    if end.unwrap_or_default() < committed {
-        verdict.fail(
-            "a leader that was elected with leave misses nothing but what that leave covers",
-            format!("{told}: it ends at {end:?}, committed up to {committed}"),
-        );
-    }
+    verdict.fail(
+        "a replica that lacks committed records is elected only on request or by configuration",
+        format!(
+            "{told}: it ends at {:?}, committed up to {}: {ruling:?}",
+            leader.and_then(|elected| ghost.log_end(elected, place)),
+            ghost.committed_end(place)
+        ),
+    );
 }
 
 #[cfg(test)]
@@ -167,18 +165,22 @@ mod tests {
             }
             bench.elect(2, 4);
             assert_eq!(bench.is_ok(), !is_declined);
+            bench.probe(PartitionProbe {
+                leader_epoch: Epoch(4),
+                ..sound()
+            });
             bench.elect(3, 5);
             assert!(bench.rejects("node Some(2) was elected"));
         }
     }
 
     #[test]
-    fn unclean_election_beside_an_eligible_copy_is_rejected_though_it_misses_nothing() {
+    fn complete_replica_may_be_elected_without_a_request() {
         let mut bench = Bench::of(UncleanExclusion::default(), REPLICATED);
         log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 10, 0)]);
         bench.probe(sound());
         bench.elect(1, 3);
-        assert!(bench.rejects("node Some(0) was elected for t-0 in epoch 3"));
+        assert!(bench.is_ok());
     }
 
     #[test]
@@ -242,6 +244,7 @@ mod tests {
         log_of_epochs(&mut bench.disk, &[(0, 5, 0)]);
         bench.lose_power(&before);
         bench.node(NodeChange::Started);
+        bench.node(NodeChange::Ready);
         bench.probe(PartitionProbe {
             leads: false,
             end: 5,
@@ -254,10 +257,10 @@ mod tests {
     }
 
     #[test]
-    fn last_leader_is_elected_once_no_eligible_copy_stopped_cleanly() {
+    fn last_leader_with_a_loss_is_not_elected_beside_a_complete_replica_that_crashed() {
         let mut bench = after_a_loss(REPLICATED, false);
         bench.elect(1, 1);
-        assert!(bench.is_ok());
+        assert!(bench.rejects("Beside([1])"));
     }
 
     #[test]

@@ -273,7 +273,13 @@ impl Cluster {
     /// Asks the checkers for their judgement of the whole run.
     pub fn judge(&mut self) {
         let moment = self.moment();
+        self.show_disks();
         self.jury.judge(moment);
+    }
+
+    fn show_disks(&mut self) {
+        let disks: Vec<_> = self.hosts.iter().map(|host| &host.device.disk).collect();
+        self.jury.see_disks(self.moment(), &disks);
     }
 
     /// Returns the last lines.

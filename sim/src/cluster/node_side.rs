@@ -227,6 +227,7 @@ impl Cluster {
         let moment = self.moment();
         let disk = &self.hosts[node].device.disk;
         self.jury.see(moment, &Seen::Node { node, change, disk });
+        self.show_disks();
     }
 
     /// Goes on with a paused or busy node: what waited happens now, up to the next input that takes its time.
@@ -376,6 +377,9 @@ impl Cluster {
         let moment = self.moment();
         self.jury
             .see_step(moment, node, &self.probe, &self.hosts[node].device.disk);
+        if self.jury.wants_disks(moment.at) {
+            self.show_disks();
+        }
     }
 
     pub(super) fn arm(&mut self, node: usize) {

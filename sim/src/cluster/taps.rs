@@ -111,9 +111,9 @@ impl Cluster {
                 {
                     let wall_ms = self.wall_ms(node);
                     let ghost = self.jury.ghost_mut();
-                    ghost.see_repair(node, *place, &self.hosts[node].device.disk);
+                    let is_repaired = ghost.see_repair(node, *place, &self.hosts[node].device.disk);
                     ghost.see_append(node, *place, header, wall_ms);
-                    if ghost.see_refetch(node, *place, &self.hosts[node].device.disk) {
+                    if is_repaired {
                         self.count("replica-repaired");
                     }
                 }

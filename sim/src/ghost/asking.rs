@@ -52,24 +52,14 @@ impl Ghost {
         self.nodes.iter().position(|known| *known == id)
     }
 
+    pub(super) fn nodes_of(&self, ids: &[NodeId]) -> Vec<usize> {
+        ids.iter().filter_map(|id| self.node(*id)).collect()
+    }
+
     /// Returns whether a node takes no part to the end of the run.
     #[must_use]
     pub fn is_left_behind(&self, node: usize) -> bool {
         self.left_behind.contains(&node)
-    }
-
-    /// Returns whether a partition can be led and written without the nodes that standing faults keep away: somebody else is eligible, and
-    /// there are as many other copies as are wanted.
-    #[must_use]
-    pub fn can_go_on(&self, place: Place) -> bool {
-        if self.left_behind.is_empty() {
-            return !self.has_lost_last_leader(place);
-        }
-        let known = &self.known[place.0];
-        let others = self.copies(place).keys();
-        let others = others.filter(|node| !self.is_left_behind(**node)).count();
-        let mut trusted = known.eligible.trusted();
-        others >= self.min_isr_now(place).1 && trusted.any(|node| !self.is_left_behind(node))
     }
 
     pub(crate) fn has_lied(&self, node: usize) -> bool {
@@ -90,7 +80,10 @@ impl Ghost {
         self.left_behind.is_empty()
             && self.beyond.is_empty()
             && self.places.all().all(|place| {
-                !self.is_damaged(place) && self.offline_copies(place) == 0 && self.can_go_on(place)
+                !self.is_damaged(place)
+                    && self.offline_copies(place) == 0
+                    && self.can_go_on(place)
+                    && !(0..self.nodes()).any(|node| self.is_stranded(node, place))
             })
     }
 

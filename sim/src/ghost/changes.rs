@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Ghost, LogView, safe_ends, view};
+use super::{Ghost, LogView, holders::Since, safe_ends, view};
 use crate::{checker::NodeChange, disk::Disk, history::Place, marks, places, time::SimTime};
 
 /// The file that says that a broker stopped in good order.
@@ -40,16 +40,14 @@ impl Ghost {
                 for place in self.places.all() {
                     let is_own = self.places.folder(place) == folder;
                     if is_own && done.path.ends_with(".log") {
-                        self.known[place.0].damaged.insert(node);
-                        self.known[place.0].unseen.insert(node);
-                        self.lose_replica(at, node, place);
+                        self.see_corruption(at, node, place, disk);
                     }
                 }
             }
             NodeChange::Restored { before } => {
                 for (place, from) in self.lose(at, node, before, disk, false) {
                     let known = &mut self.known[place.0];
-                    known.lose(at, node, (from, known.deletion.end), true);
+                    known.lose(at, node, (from, known.end()), true);
                 }
             }
             NodeChange::Wiped => self.wiped(at, node),
@@ -80,7 +78,6 @@ impl Ghost {
                 self.left_behind.insert(node);
             }
             NodeChange::Ready => {
-                self.unclean.remove(&node);
                 // A wiped broker has registered again, so it is in no ISR and every check applies to it.
                 if !self.is_quorum_exempt(node) {
                     self.beyond.remove(&node);
@@ -88,44 +85,11 @@ impl Ghost {
             }
             NodeChange::StopAsked => {}
         }
-        // Only the marker of a clean stop lets the next start say that nothing is lost.
-        let may_be_unclean = change.ends_process() || matches!(change, NodeChange::Wiped);
-        if may_be_unclean && disk.read_file(CLEAN_SHUTDOWN).is_none() {
-            self.unclean.entry(node).or_default();
+        let is_unclean = change.ends_process() && disk.read_file(CLEAN_SHUTDOWN).is_none();
+        if is_unclean || matches!(change, NodeChange::Restored { .. } | NodeChange::Damaged(_)) {
             for known in &mut self.known {
-                known.eligible.doubt(node);
+                known.holders.mark(node, Since::Interrupted);
             }
-        }
-    }
-
-    /// Ends the exemption of a corrupt log if recovery truncated the corruption. What that took becomes an ordinary loss.
-    pub(crate) fn see_repair(&mut self, node: usize, place: Place, disk: &Disk) {
-        let known = &mut self.known[place.0];
-        if !std::mem::take(&mut known.may_be_repaired) {
-            return;
-        }
-        let segments = disk.segments(&self.places.folder(place));
-        let is_intact = |id: &_| {
-            disk.batches(*id).last().map(|mark| mark.end)
-                == disk.content(*id).map(|(bytes, _)| bytes.len())
-        };
-        let mut batches = segments.iter().flat_map(|id| disk.batches(*id));
-        let end = batches.try_fold(known.start, |next, mark| {
-            (mark.base <= next).then_some(next.max(mark.last + 1))
-        });
-        if segments.iter().all(is_intact)
-            && end.is_some()
-            && end >= known.opened_past.get(&node).copied()
-        {
-            known.damaged.remove(&node);
-            for (at, from) in known.past_mark.clone() {
-                known.lose(at, node, (from, i64::MAX), true);
-            }
-            let directory = format!("{}/", self.places.folder(place));
-            self.health
-                .of_mut(node)
-                .corrupted
-                .retain(|path| !(path.starts_with(&directory) && path.ends_with(".log")));
         }
     }
 
@@ -134,6 +98,7 @@ impl Ghost {
         self.beyond.insert(node);
 
         for known in &mut self.known {
+            known.holders.mark(node, Since::Emptied);
             let copy = known.copies.copies().get(&node);
             let end = if known.promise.copies == 1 {
                 i64::MAX
@@ -147,12 +112,8 @@ impl Ghost {
     }
 
     fn started(&mut self, node: usize, disk: &Disk) {
-        if let Some(restarted) = self.unclean.get_mut(&node) {
-            *restarted = true;
-        }
         for place in self.places.all() {
             let known = &mut self.known[place.0];
-            known.eligible.restart(node);
             if !known.damaged.contains(&node) && !self.lied.contains(&node) {
                 known.offline.remove(&node);
                 known.losses.bound(node, known.deletion.end);

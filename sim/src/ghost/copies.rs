@@ -78,6 +78,8 @@ pub struct Copy {
     pub safe: SafeEnds,
     /// Up to where its disk holds what is committed.
     pub holds: i64,
+    /// The leader epoch of its last record.
+    pub(super) last_epoch: Option<Epoch>,
     /// Written and flushed ends at which its disk was looked at last.
     looked: (i64, i64),
 }
@@ -366,6 +368,7 @@ impl Copy {
             end: probe.end,
             safe: SafeEnds::default(),
             holds: 0,
+            last_epoch: None,
             looked: (-1, -1),
         }
     }
@@ -377,6 +380,8 @@ impl Copy {
         self.leader = probe.leader;
         self.high_watermark = probe.high_watermark;
         self.end = probe.end;
+        let last = probe.epochs.iter().rfind(|(_, start)| *start < probe.end);
+        self.last_epoch = last.map(|(epoch, _)| *epoch);
         if self.partition_epoch != probe.partition_epoch {
             self.partition_epoch = probe.partition_epoch;
             self.isr.clone_from(&probe.isr);

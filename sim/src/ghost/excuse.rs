@@ -40,12 +40,10 @@ struct Vouched {
 }
 
 impl Ghost {
-    /// Whether the last leader was re-elected after `epoch` although it had lost records below `end`.
-    pub(crate) fn was_given_up_after(&self, place: Place, epoch: Epoch, end: i64) -> bool {
-        self.known[place.0]
-            .losses
-            .since(SimTime::START)
-            .any(|loss| loss.given_up > Some(epoch) && loss.from < end)
+    /// Whether a leader has a successor, and counts records below `end` that an allowed loss took from under it.
+    pub(crate) fn was_deposed_after_loss(&self, place: Place, epoch: Epoch, end: i64) -> bool {
+        let mut losses = self.known[place.0].losses_of(SimTime::NEVER, Some(epoch));
+        self.agreed_epoch(place) > Some(epoch) && losses.any(|loss| loss.from < end)
     }
 
     /// Whether an allowed loss may have taken something that was written at or after `written`.
@@ -93,7 +91,7 @@ impl Ghost {
         if offset < known.start {
             return Some(Excuse::Trimmed);
         }
-        if known.damaged.len() >= known.promise.min_isr && self.is_offline(place) {
+        if self.is_corrupt_everywhere(place) && self.is_offline(place) {
             return Some(Excuse::Damaged);
         }
         let mut past_mark = known.past_mark.iter();
@@ -101,11 +99,8 @@ impl Ghost {
             return Some(Excuse::PastMark);
         }
         let mut lost = known.losses_of(vouched.at, vouched.epoch);
-        let loss = lost.find(|loss| {
-            let takes_it = !vouched.on_disks || loss.by_disk || loss.unclean.is_some();
-            takes_it && loss.from <= offset && offset < loss.to
-        })?;
-        Some(if loss.unclean.is_some() {
+        let loss = lost.find(|loss| (loss.by_disk || !vouched.on_disks) && loss.from <= offset)?;
+        Some(if loss.is_unclean {
             Excuse::Unclean
         } else {
             Excuse::Unsynced

@@ -17,15 +17,7 @@ impl Ghost {
     pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
         let (place, first) = self.places.admit(named, topic_id)?;
         if place.0 == self.known.len() {
-            let mut known = Known::new(self.known[first.0].at_first);
-            // The controller may not have heard of an end yet, and count a broker as in sync that is gone.
-            for (node, restarted) in &self.unclean {
-                known.eligible.doubt(*node);
-                if *restarted {
-                    known.eligible.restart(*node);
-                }
-            }
-            self.known.push(known);
+            self.known.push(Known::new(self.known[first.0].at_first));
         }
         Some(place)
     }

@@ -45,6 +45,10 @@ impl NodeHealth {
             .unwrap_or(default)
     }
 
+    pub(crate) const fn is_ready(&self) -> bool {
+        self.ready_since.is_some()
+    }
+
     /// Returns since when it serves at full speed, whatever its network does. This may lie in the future.
     pub(crate) fn running_since(&self) -> SimTime {
         self.ready_since

@@ -8,7 +8,7 @@ use super::{
     Ghost,
     copies::Copies,
     deletion::Deletion,
-    eligible::{Eligible, Ruling},
+    holders::Holders,
     promise::{Loss, Losses, Promise},
     settings::Settings,
 };
@@ -20,6 +20,17 @@ use crate::{
     places,
     time::SimTime,
 };
+
+/// Whether a leader that may lack records was allowed to be elected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Ruling {
+    /// It has every guaranteed record, or an operator or the topic's configuration accepts the loss.
+    Allowed,
+    /// It lacks guaranteed records.
+    NotEligible,
+    /// It lacks guaranteed records that these nodes have.
+    Beside(Vec<usize>),
+}
 
 /// A leader that was elected though it may miss records.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +52,7 @@ pub(super) struct Known {
     pub(super) losses: Losses,
     pub(super) deletion: Deletion,
     pub(super) copies: Copies,
-    pub(super) eligible: Eligible,
+    pub(super) holders: Holders,
     /// Unclean elections that operators asked for and that may still happen.
     pub(super) asked: u32,
     /// Leaders that were elected though they may miss records, by epoch.
@@ -50,9 +61,7 @@ pub(super) struct Known {
     pub(super) start: i64,
     /// Nodes on which bytes went bad.
     pub(super) damaged: BTreeSet<usize>,
-    /// The only replica reopened after corruption; its segments are checked at the next append.
-    pub(super) may_be_repaired: bool,
-    /// The same for the replicas of a replicated partition.
+    /// Corrupt replicas that reopened; their segments are checked at the next append.
     pub(super) reopened: BTreeSet<usize>,
     /// Nodes on which bytes went bad since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
@@ -78,12 +87,11 @@ impl Known {
             losses: Losses::default(),
             deletion: Deletion::default(),
             copies: Copies::default(),
-            eligible: Eligible::default(),
+            holders: Holders::default(),
             asked: 0,
             unclean: BTreeMap::new(),
             start: 0,
             damaged: BTreeSet::new(),
-            may_be_repaired: false,
             reopened: BTreeSet::new(),
             unseen: BTreeSet::new(),
             mark: BTreeMap::new(),
@@ -108,7 +116,19 @@ impl Known {
 
     /// The topic has these configs from an end of the metadata log on.
     pub(super) fn configure(&mut self, configs: &OverrideMap, end: i64) {
+        let min_isr = self.settings.newest_min_isr();
         self.settings.change(self.at_first, configs, end);
+        // The operator has withdrawn the min ISR that kept the others from falling behind.
+        let isr = self
+            .copies
+            .agreed_epoch()
+            .and_then(|epoch| self.copies.isr_under(epoch));
+        if let Some(isr) = isr.filter(|_| self.settings.newest_min_isr() != min_isr) {
+            self.holders.leave(&isr.members);
+            if !isr.members.is_empty() {
+                self.holders.narrow(&isr.members);
+            }
+        }
         self.promise.min_isr = self.promise.min_isr.min(self.settings.newest_min_isr());
         self.promise.durable &= self.settings.keeps_rule();
         self.promise.unclean = self.settings.allows_unclean();
@@ -157,63 +177,92 @@ impl Known {
         })
     }
 
-    /// A node lost what it had of some offsets.
+    /// Returns the highest log end that any replica has had.
+    pub(super) fn end(&self) -> i64 {
+        self.deletion.end.max(self.copies.end())
+    }
+
+    /// A fault destroyed a node's copy of some offsets.
     pub(super) fn lose(&mut self, at: SimTime, node: usize, range: (i64, i64), by_disk: bool) {
         self.copies.cut(node, range.0);
-        let from = self.losses.lose(self.promise, at, node, range, by_disk);
-        if let Some(from) = from {
-            self.copies.forget(from);
+        if self.promise.durable && !by_disk {
+            return;
+        }
+        let mut loss = Loss {
+            at,
+            from: range.0,
+            by_disk,
+            epoch: None,
+            is_unclean: false,
+        };
+        if self.promise.copies == 1 {
+            return self.losses.allow(loss);
+        }
+        self.losses.open_gap(node, range, by_disk);
+        loss.epoch = self.copies.newest().map(|epoch| Epoch(epoch.0 + 1));
+        for by_disk in [true, false] {
+            if let Some(from) =
+                self.losses
+                    .beyond_budget(&self.holders.nodes(), &self.damaged, by_disk)
+            {
+                self.losses.allow(Loss {
+                    from,
+                    by_disk,
+                    ..loss
+                });
+                self.copies.forget(from);
+            }
         }
     }
 
-    /// Returns what was lost with leave of that which somebody vouched for at a time, in a leader epoch if that is known.
-    ///
-    /// An unclean election takes what was vouched for in older epochs, and a leader that has not heard of it goes on for a while.
+    /// Returns the allowed losses that can include a record that was acknowledged or read at a time, in a leader epoch if known.
     pub(super) fn losses_of(
         &self,
         vouched: SimTime,
         epoch: Option<Epoch>,
     ) -> impl Iterator<Item = &Loss> {
         let all = self.losses.since(SimTime::START);
-        all.filter(move |loss| match (loss.elected(), epoch) {
-            (Some(elected), Some(epoch)) => epoch < elected,
-            (Some(elected), None) => {
-                loss.at >= vouched || self.copies.was_led_before(elected, vouched)
-            }
+        all.filter(move |loss| match (loss.epoch, epoch) {
+            (Some(first), Some(epoch)) => epoch < first,
+            (Some(first), None) => loss.at >= vouched || self.copies.was_led_before(first, vouched),
             (None, _) => loss.at >= vouched,
         })
     }
 
-    /// A leader was elected that may miss records.
+    /// A leader was elected that may lack records.
     pub(super) fn elect_uncleanly(&mut self, at: SimTime, leader: Option<usize>, epoch: Epoch) {
-        let ruling = leader.map_or(Ruling::NotEligible, |leader| {
-            self.eligible.judge(leader, epoch)
-        });
-        let last = leader.filter(|_| ruling == Ruling::Allowed);
-        if let Some(leader) = leader {
-            self.eligible.begin_anew(leader, epoch);
-        }
-        // Who may lead anyway needs no operator.
-        let is_ordered = !self.promise.unclean && ruling != Ruling::Allowed && self.asked > 0;
-        let (ruling, from) = if self.promise.unclean || is_ordered {
-            if is_ordered {
-                self.asked -= 1;
-            }
-            // What the elected one has stays, and nothing else.
-            let copy = leader.and_then(|leader| self.copies.copies().get(&leader));
+        let copies = self.copies.copies();
+        let copy = leader.and_then(|leader| copies.get(&leader));
+        let committed = self.copies.end();
+        let is_complete = copy.map_or(0, |copy| copy.end).max(self.start) >= committed;
+        let holders = copies.iter().filter(|(_, copy)| copy.holds >= committed);
+        let holders: Vec<usize> = holders.map(|(node, _)| *node).collect();
+        let ruling = if self.promise.unclean || self.asked > 0 {
+            self.asked -= u32::from(!self.promise.unclean && !is_complete);
             let from = copy.map_or(0, |copy| copy.holds);
-            self.losses.elect_uncleanly(at, leader, (epoch, from));
+            self.losses.allow(Loss {
+                at,
+                from,
+                by_disk: true,
+                epoch: Some(epoch),
+                is_unclean: true,
+            });
             self.copies.begin_anew(epoch);
-            (Ruling::Allowed, Some(from))
+            self.copies.forget(from);
+            self.holders.narrow(leader.as_slice());
+            if let Some(leader) = leader {
+                self.losses.regain(leader, i64::MAX);
+            }
+            Ruling::Allowed
+        } else if is_complete {
+            Ruling::Allowed
+        } else if holders.is_empty() {
+            Ruling::NotEligible
         } else {
-            let from = last.and_then(|last| self.losses.give_up(self.promise, at, (last, epoch)));
-            (ruling, from)
+            Ruling::Beside(holders)
         };
         self.unclean
             .insert(epoch, UncleanElection { leader, ruling });
-        if let Some(from) = from {
-            self.copies.forget(from);
-        }
     }
 }
 

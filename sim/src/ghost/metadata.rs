@@ -11,7 +11,7 @@ use seedlog_core::{
     ids::{Epoch, NodeId, TopicPartition, Uuid},
 };
 
-use super::{Ghost, InSync, deletion::Retention, eligible::InSyncSet};
+use super::{Ghost, InSync, deletion::Retention};
 use crate::{batch::BatchHeader, disk::Disk, history::Place, time::SimTime};
 
 /// The folder of the metadata log.
@@ -64,8 +64,6 @@ enum Agreed {
         isr: Vec<NodeId>,
         is_unclean: bool,
     },
-    /// Replicas that left an in-sync set are not eligible any more.
-    Forgotten(Vec<(Uuid, i32)>),
     Configs(Uuid, OverrideMap),
     BrokerConfigs,
 }
@@ -119,7 +117,6 @@ impl Metadata {
                     is_unclean,
                 })
             }
-            Change::ElrCleared(partitions) => Some(Agreed::Forgotten(partitions)),
             Change::Config(resource) if resource.kind == ResourceKind::Topic => {
                 let topic = self.image.topic(&resource.name)?;
                 let configs = self.image.topic_configs(&resource.name).clone();
@@ -157,13 +154,6 @@ impl Ghost {
                         self.elect_uncleanly(at, place, leader, epoch);
                     }
                     self.see_in_sync(place, (partition_epoch, epoch), &isr);
-                }
-                Some(Agreed::Forgotten(partitions)) => {
-                    for (topic_id, partition) in partitions {
-                        if let Some(place) = self.places.by_id(topic_id, partition) {
-                            self.known[place.0].eligible.forget_who_left();
-                        }
-                    }
                 }
                 Some(Agreed::Configs(topic_id, configs)) => {
                     for place in self.places.all() {
@@ -207,21 +197,6 @@ impl Ghost {
             .is_some_and(|(broker, directory)| !broker.is_online(directory))
     }
 
-    /// Whether only an operator can restore a partition: its last leader was wiped or is corrupt, and no other replica is eligible.
-    pub(crate) fn has_lost_last_leader(&self, place: Place) -> bool {
-        let known = &self.known[place.0];
-        let is_corrupt = |node| {
-            known.promise.copies > 1
-                && known.damaged.contains(&node)
-                && known.offline.contains(&node)
-        };
-        let last = self
-            .committed_state(place)
-            .and_then(|state| self.node(*state.last_known_elr.first()?));
-        last.is_some_and(|node| self.health.of(node).was_wiped || is_corrupt(node))
-            && self.known[place.0].eligible.trusted().next().is_none()
-    }
-
     fn see_retention(&mut self, place: Place, topic_id: Uuid, end: i64) {
         let image = &self.metadata.image;
         let Some(topic) = image.topic_by_id(topic_id) else {
@@ -256,23 +231,26 @@ impl Ghost {
         (partition_epoch, epoch): (i32, Epoch),
         isr: &[NodeId],
     ) {
+        let members = self.nodes_of(isr);
         let known = &mut self.known[place.0];
-        if known.eligible.is_news(partition_epoch) {
-            let places = isr
-                .iter()
-                .filter_map(|id| self.nodes.iter().position(|node| node == id));
-            let set = InSyncSet {
-                partition_epoch,
+        let newest = known
+            .copies
+            .agreed_epoch()
+            .and_then(|epoch| known.copies.isr_under(epoch));
+        // Before any ISR is known, an empty one says that the node has not heard of the partition.
+        if newest.map_or(!members.is_empty(), |isr| {
+            isr.partition_epoch < partition_epoch
+        }) {
+            if members.len() >= known.settings.newest_min_isr() {
+                known.holders.leave(&members);
+            }
+            known.copies.agree(
                 epoch,
-                members: places.collect(),
-            };
-            let in_sync = InSync {
-                partition_epoch,
-                members: set.members.clone(),
-            };
-            known.copies.agree(epoch, in_sync);
-            let min_isr = known.settings.newest_min_isr();
-            known.eligible.see_in_sync(set, min_isr);
+                InSync {
+                    partition_epoch,
+                    members,
+                },
+            );
         }
     }
 }

@@ -21,10 +21,10 @@ mod batches;
 mod changes;
 mod copies;
 mod deletion;
-mod eligible;
 mod excuse;
 mod gone;
 mod health;
+mod holders;
 mod known;
 mod metadata;
 mod promise;
@@ -35,13 +35,12 @@ mod settings;
 mod voters;
 
 pub use copies::{Committed, Copy, InSync, SafeEnds, safe_ends};
-pub use eligible::Ruling;
 pub use excuse::Excuse;
 pub use promise::Promise;
 pub(crate) use voters::Voters;
 
 use known::Known;
-pub use known::UncleanElection;
+pub use known::{Ruling, UncleanElection};
 use metadata::Metadata;
 pub use metadata::{METADATA_FOLDER, metadata_records};
 
@@ -78,6 +77,18 @@ pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
     }
     found.reverse();
     found
+}
+
+/// Returns the batches of a directory up to the first hole at or above `start`.
+pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<BatchMark> {
+    let mut next = start;
+    let marks = disk.segments_in(directory).flat_map(|id| disk.batches(id));
+    let prefix = marks.take_while(|mark| {
+        let follows = mark.base <= next;
+        next = next.max(mark.last + 1);
+        follows
+    });
+    prefix.copied().collect()
 }
 
 /// One produce as the checkers know it.
@@ -136,8 +147,6 @@ pub struct Ghost {
     heard: i64,
     metadata: Metadata,
     pub(crate) replica_sets: replica_sets::ReplicaSets,
-    /// Nodes whose last process ended uncleanly and that did not serve since, and whether another one has started.
-    unclean: BTreeMap<usize, bool>,
 }
 
 impl Ghost {
@@ -164,7 +173,6 @@ impl Ghost {
             heard: 0,
             metadata: Metadata::default(),
             replica_sets: replica_sets::ReplicaSets::default(),
-            unclean: BTreeMap::new(),
         }
     }
 
@@ -312,7 +320,7 @@ impl Ghost {
     #[must_use]
     pub fn lost_unsynced(&self, place: Place) -> Option<i64> {
         let lost = self.known[place.0].losses.since(SimTime::START);
-        let unsynced = lost.filter(|loss| loss.unclean.is_none());
+        let unsynced = lost.filter(|loss| !loss.is_unclean);
         unsynced.map(|loss| loss.from).min()
     }
 
@@ -373,6 +381,13 @@ impl Ghost {
                 if let Some(held) = held.filter(|held| *held > gap) {
                     known.losses.regain(node, held);
                 }
+            }
+            let epoch = partition.leader_epoch;
+            if partition.leads
+                && known.copies.newest() == Some(epoch)
+                && !self.is_overtaken(place, epoch)
+            {
+                self.see_holders(place, partition, probe.committed_metadata);
             }
         }
         self.heard = self.heard.max(probe.committed_metadata);
@@ -458,13 +473,12 @@ impl Ghost {
     }
 
     fn event(&mut self, at: SimTime, node: usize, event: &Event) {
-        self.see_replica_event(at, node, event);
+        self.see_replica_event(node, event);
         match event {
             Event::VotersChanged { voters } => self.quorum.see_report(node, voters),
             Event::LogOpened { partition, end, .. } => {
                 if let Some(place) = self.places.place(partition) {
                     let known = &mut self.known[place.0];
-                    known.eligible.open(node);
                     known.offline.remove(&node);
                     known.unseen.remove(&node);
                     known.opened_past.remove(&node);
@@ -473,11 +487,17 @@ impl Ghost {
                         known.opened_past.insert(node, from);
                         if known.promise.copies == 1 {
                             known.past_mark.push((at, from));
-                            known.may_be_repaired = true;
-                        } else {
-                            known.lose(at, node, (from, i64::MAX), true);
                         }
                     }
+                }
+            }
+            Event::IsrProposed {
+                partition,
+                epoch,
+                isr,
+            } => {
+                if let Some(place) = self.places.place(partition) {
+                    self.see_proposal(node, place, *epoch, isr);
                 }
             }
             Event::LogStartMoved {

@@ -1,12 +1,12 @@
-//! Corrupt replicas of replicated partitions. The exemption ends when the disk holds an intact log again.
+//! Corrupt replicas. A replica's exemption ends when its disk holds an intact log again.
 
 use seedlog_core::event::Event;
 
-use super::Ghost;
+use super::{Ghost, holders::Since, intact_prefix};
 use crate::{disk::Disk, history::Place, time::SimTime};
 
 impl Ghost {
-    pub(super) fn see_replica_event(&mut self, at: SimTime, node: usize, event: &Event) {
+    pub(super) fn see_replica_event(&mut self, node: usize, event: &Event) {
         let (Event::PartitionOffline { partition, .. }
         | Event::ReplicaSetAside { partition, .. }
         | Event::LogOpened { partition, .. }) = event
@@ -20,12 +20,16 @@ impl Ghost {
         match event {
             Event::PartitionOffline { .. } => {
                 known.offline.insert(node);
-                // Like an unclean restart, this ends its eligibility.
-                known.eligible.doubt(node);
-                known.eligible.restart(node);
+                known.holders.mark(node, Since::Interrupted);
             }
-            Event::ReplicaSetAside { .. } => self.lose_replica(at, node, place),
-            _ if known.promise.copies > 1 && known.damaged.contains(&node) => {
+            Event::ReplicaSetAside { .. } => {
+                // The broker chose this, so it allows no loss.
+                known.reopened.remove(&node);
+                known.holders.mark(node, Since::Emptied);
+                known.copies.cut(node, 0);
+                known.losses.open_gap(node, (0, known.end()), true);
+            }
+            _ if known.damaged.contains(&node) => {
                 known.reopened.insert(node);
             }
             _ => {}
@@ -36,41 +40,60 @@ impl Ghost {
         self.known[place.0].damaged.contains(&node)
     }
 
-    /// A corrupt replica counts as lost as a whole, because a repair discards all of it.
-    pub(super) fn lose_replica(&mut self, at: SimTime, node: usize, place: Place) {
+    /// Whether no replica is intact, as when the only one is corrupt.
+    pub(crate) fn is_corrupt_everywhere(&self, place: Place) -> bool {
+        self.known[place.0].damaged.len() >= self.promise(place).copies
+    }
+
+    /// A fault changed a replica's segments. It has lost everything from its first hole on.
+    pub(super) fn see_corruption(&mut self, at: SimTime, node: usize, place: Place, disk: &Disk) {
+        let from = self.intact_end(place, disk);
         let known = &mut self.known[place.0];
+        known.damaged.insert(node);
+        known.unseen.insert(node);
         known.reopened.remove(&node);
-        let end = known.copies.copies().get(&node).map_or(0, |copy| copy.end);
-        if known.promise.copies > 1 && end > 0 {
-            known.lose(at, node, (0, end), true);
+        if known.promise.copies > 1 {
+            known.lose(at, node, (from, known.end().max(from + 1)), true);
         }
     }
 
-    /// Checks a replica at its first append after it reopened; returns whether that ends its exemption.
-    pub(crate) fn see_refetch(&mut self, node: usize, place: Place, disk: &Disk) -> bool {
-        let known = &mut self.known[place.0];
-        if !known.reopened.remove(&node) {
+    fn intact_end(&self, place: Place, disk: &Disk) -> i64 {
+        let log = intact_prefix(disk, &self.places.folder(place), self.start(place));
+        log.last()
+            .map_or(0, |mark| mark.last + 1)
+            .max(self.start(place))
+    }
+
+    /// Checks a corrupt replica at its first append after it reopened; returns whether that ends its exemption.
+    pub(crate) fn see_repair(&mut self, node: usize, place: Place, disk: &Disk) -> bool {
+        if !self.known[place.0].reopened.remove(&node) {
             return false;
         }
         let directory = self.places.folder(place);
-        let segments = disk.segments(&directory);
+        let end = self.intact_end(place, disk);
         let is_intact = |id: &_| {
-            disk.batches(*id).last().map_or(0, |mark| mark.end)
-                == disk.content(*id).map_or(0, |(bytes, _)| bytes.len())
+            let last = disk.batches(*id).last();
+            last.is_none_or(|mark| mark.last < end)
+                && last.map_or(0, |mark| mark.end)
+                    == disk.content(*id).map_or(0, |(bytes, _)| bytes.len())
         };
-        let mut batches = segments.iter().flat_map(|id| disk.batches(*id));
-        let end = batches.try_fold(known.start, |next, mark| {
-            (mark.base <= next).then_some(next.max(mark.last + 1))
-        });
-        if end.is_none() || !segments.iter().all(is_intact) {
+        let known = &mut self.known[place.0];
+        let is_only = known.promise.copies == 1;
+        if !disk.segments(&directory).iter().all(is_intact)
+            || is_only && Some(&end) < known.opened_past.get(&node)
+        {
             return false;
         }
         known.damaged.remove(&node);
         known.losses.bound(node, known.deletion.end);
-        self.health
-            .of_mut(node)
-            .corrupted
-            .retain(|path| path.split('/').next() != Some(&directory));
+        // What recovery truncated from the only replica becomes an ordinary loss.
+        for (at, from) in known.past_mark.clone() {
+            known.lose(at, node, (from, i64::MAX), true);
+        }
+        let corrupted = &mut self.health.of_mut(node).corrupted;
+        corrupted.retain(|path| {
+            path.split('/').next() != Some(&directory) || is_only && !path.ends_with(".log")
+        });
         true
     }
 }

@@ -76,7 +76,9 @@ impl Ghost {
             .partition(self.places.partition(place).partition)?
             .clone();
         let before = self.replica_sets.committed.insert(place, now.clone())?;
+        let replicas = self.nodes_of(&now.replicas);
         let known = &mut self.known[place.0];
+        known.holders.narrow(&replicas);
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
             (known.promise.copies, known.settings.copies) = (factor, factor);
@@ -122,7 +124,7 @@ impl Ghost {
             end.unwrap_or(0).max(self.start(place)) >= self.committed_end(place)
                 || self.has_gap(node, place)
                 || self.is_beyond(node)
-                || self.is_damaged(place)
+                || self.is_corrupt_on(node, place)
         };
         let mut admitted = before
             .adding_replicas

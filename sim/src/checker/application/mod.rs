@@ -199,7 +199,7 @@ fn is_from_leader(ghost: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> boo
 
 /// Whether faults went beyond what the partition's configuration guarantees to survive, for writes from `since` on.
 fn may_have_lost_data(ghost: &Ghost, place: Place, since: SimTime) -> bool {
-    ghost.may_have_lost(place, since) || ghost.is_damaged(place) || ghost.is_beyond_any()
+    ghost.may_have_lost(place, since) || ghost.is_corrupt_everywhere(place) || ghost.is_beyond_any()
 }
 
 /// Whether the healed cluster must serve a partition, and no node that stays cut off holds clients by claiming to lead it.

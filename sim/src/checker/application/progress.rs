@@ -34,7 +34,7 @@ impl Progress {
         };
         let next = self.next(ghost, place);
         self.consumed.insert(place, next.max(to));
-        if from <= next || ghost.is_damaged(place) {
+        if from <= next || ghost.is_corrupt_everywhere(place) {
             return Ok(());
         }
         Err(Violation {

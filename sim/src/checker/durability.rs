@@ -1,0 +1,282 @@
+//! Durability: no broker erases the last intact copy of an `acks=all` record, and no replica is elected without a record that a
+//! live one has.
+//!
+//! It compares the clients' acknowledgements with the disks. It holds beyond the fault budget and after unclean elections too,
+//! when a record may leave the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use seedlog_core::ids::Epoch;
+
+use super::{Cause, Checker, NodeChange, Seen, Verdict};
+use crate::{
+    batch::BatchHeader,
+    digest::Digest,
+    disk::{BatchMark, Disk},
+    ghost::{Ghost, intact_prefix, marks_from},
+    history::{Acks, Note, Outcome, Place, WriteId},
+    time::SimTime,
+};
+
+/// How long a replica must have served before an election counts it as live.
+const LIVE_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Durability {
+    partitions: BTreeMap<Place, Partition>,
+    /// A fault destroyed data since the disks were last read.
+    is_after_fault: bool,
+}
+
+#[derive(Debug, Default)]
+struct Partition {
+    /// Acknowledged batches that had an intact copy when the disks were last read.
+    batches: BTreeMap<BatchId, Acknowledged>,
+    leader_epoch: Epoch,
+    /// A reassignment told a broker to delete its replica.
+    was_moved: bool,
+}
+
+/// The base offset and the digest.
+type BatchId = (i64, u64);
+
+#[derive(Clone, Copy, Debug)]
+struct Acknowledged {
+    write: WriteId,
+    last: i64,
+    /// No leader was elected without it.
+    is_in_log: bool,
+}
+
+impl Checker for Durability {
+    fn name(&self) -> &'static str {
+        "Durability"
+    }
+
+    fn is_incremental(&self) -> bool {
+        true
+    }
+
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, _verdict: &mut Verdict<'_>) {
+        match seen {
+            Seen::Note {
+                note:
+                    Note::Answered {
+                        write,
+                        outcome: Outcome::Ok(acked),
+                    },
+                cause: Some(cause),
+                ..
+            } => self.acknowledge(ghost, *write, acked.base, cause),
+            Seen::Node { change, .. } => {
+                self.is_after_fault |= matches!(
+                    change,
+                    NodeChange::LostPower { .. }
+                        | NodeChange::LostDirty { .. }
+                        | NodeChange::Damaged(_)
+                        | NodeChange::Wiped
+                        | NodeChange::Restored { .. }
+                );
+            }
+            Seen::Probe { .. } => {
+                for place in
+                    (0..ghost.nodes()).flat_map(|node| ghost.replica_sets.removed_from(node))
+                {
+                    self.partitions.entry(place).or_default().was_moved = true;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn see_disks(&mut self, ghost: &Ghost, disks: &[&Disk], verdict: &mut Verdict<'_>) {
+        let is_after_fault = std::mem::take(&mut self.is_after_fault);
+        self.partitions
+            .retain(|place, _| !ghost.places().is_gone(*place));
+        for (&place, partition) in &mut self.partitions {
+            let deletable = ghost.deletable(place);
+            partition.batches.retain(|_, batch| batch.last >= deletable);
+            let replicas = Replicas {
+                ghost,
+                place,
+                disks,
+                directory: ghost.places().folder(place),
+            };
+            partition.find_copies(&replicas, is_after_fault, verdict);
+            partition.check_election(&replicas, verdict);
+        }
+    }
+}
+
+impl Durability {
+    fn acknowledge(&mut self, ghost: &Ghost, id: WriteId, base: i64, cause: &Cause<'_>) {
+        let Some(write) = ghost.write(id).filter(|write| write.acks == Acks::All) else {
+            return;
+        };
+        let marks = marks_from(cause.disk, &ghost.places().folder(write.place), base);
+        // The disk may have changed while the response was on its way. Then only lost-write follows the record.
+        let Some(mark) = marks
+            .first()
+            .filter(|mark| mark.base == base && mark.written <= cause.step)
+        else {
+            return;
+        };
+        let partition = self.partitions.entry(write.place).or_default();
+        let is_in_log = write.acked_in >= Some(partition.leader_epoch);
+        let batch = Acknowledged {
+            write: id,
+            last: mark.last,
+            is_in_log,
+        };
+        partition.batches.insert((base, mark.digest), batch);
+    }
+}
+
+impl Partition {
+    fn find_copies(
+        &mut self,
+        replicas: &Replicas<'_>,
+        is_after_fault: bool,
+        verdict: &mut Verdict<'_>,
+    ) {
+        let Replicas { ghost, place, .. } = *replicas;
+        let mut missing: Vec<BatchId> = self.batches.keys().copied().collect();
+        for node in 0..replicas.disks.len() {
+            if missing.is_empty() {
+                return;
+            }
+            let log = replicas.log(node);
+            missing.retain(|id| !contains(&log, *id));
+        }
+        for (id, is_behind_hole) in replicas.not_set_aside(&missing) {
+            let Some(batch) = self.batches.remove(&id) else {
+                continue;
+            };
+            let has_left_log = ghost
+                .write(batch.write)
+                .is_some_and(|write| ghost.excuse_of(write, id.0).is_some());
+            if self.was_moved && has_left_log && !is_after_fault {
+                verdict
+                    .allow("reassignment deleted the last copy of a batch that had left the log");
+            } else if !is_after_fault && !is_behind_hole {
+                return verdict.fail(
+                    "no broker erases the last intact copy of an acknowledged record",
+                    format!(
+                        "offsets {}..={} of {} (write {}) are on no disk, and no fault destroyed them",
+                        id.0,
+                        batch.last,
+                        ghost.places().partition(place),
+                        batch.write.0
+                    ),
+                );
+            }
+        }
+    }
+
+    fn check_election(&mut self, replicas: &Replicas<'_>, verdict: &mut Verdict<'_>) -> Option<()> {
+        let Replicas { ghost, place, .. } = *replicas;
+        let state = ghost
+            .committed_state(place)
+            .filter(|state| state.leader_epoch > self.leader_epoch)?;
+        let leader = ghost.node(state.leader)?;
+        self.leader_epoch = state.leader_epoch;
+        let own = replicas.log(leader);
+        let mut first = None;
+        for (id, batch) in self
+            .batches
+            .iter_mut()
+            .filter(|(id, _)| !contains(&own, **id))
+        {
+            if std::mem::take(&mut batch.is_in_log) {
+                first = first.or(Some(*id));
+            }
+        }
+        // A leader that has failed since the decision serves nothing in this epoch.
+        let lacking = first.filter(|_| replicas.is_live(leader, verdict.at()))?;
+        let has_more = |node: &usize| {
+            let log = replicas.log(*node);
+            contains(&log, lacking)
+                && own
+                    .last()
+                    .is_none_or(|last| contains(&log, (last.base, last.digest)))
+        };
+        let mut others = state.replicas.iter().filter_map(|id| ghost.node(*id));
+        let since =
+            SimTime::from_nanos(verdict.at().as_nanos().saturating_sub(LIVE_MS * 1_000_000));
+        let better = others.find(|node| replicas.is_live(*node, since) && has_more(node))?;
+        verdict.fail(
+            "no replica is elected without an acknowledged record that a live replica has",
+            format!(
+                "broker {} leads {} in epoch {} without offset {}, which broker {} has",
+                leader + 1,
+                ghost.places().partition(place),
+                state.leader_epoch,
+                lacking.0,
+                better + 1
+            ),
+        );
+        Some(())
+    }
+}
+
+/// One partition on all disks.
+struct Replicas<'a> {
+    ghost: &'a Ghost,
+    place: Place,
+    disks: &'a [&'a Disk],
+    directory: String,
+}
+
+impl Replicas<'_> {
+    fn log(&self, node: usize) -> Vec<BatchMark> {
+        intact_prefix(
+            self.disks[node],
+            &self.directory,
+            self.ghost.deletable(self.place),
+        )
+    }
+
+    /// Whether a replica has served, unfenced and without a disk fault, since a time.
+    fn is_live(&self, node: usize, since: SimTime) -> bool {
+        let (ghost, place) = (self.ghost, self.place);
+        let mut brokers = ghost.committed_image().brokers().iter();
+        brokers.any(|(id, broker)| ghost.node(*id) == Some(node) && broker.is_active())
+            && ghost.health.of(node).running_since() <= since
+            && !ghost.is_corrupt_on(node, place)
+            && !ghost.is_offline_on(node, place)
+            && !ghost.has_lost_dirty_pages(node)
+    }
+
+    /// Returns the batches that no file outside the logs holds, and whether each is in a log behind a hole, out of reach.
+    fn not_set_aside(&self, batches: &[BatchId]) -> BTreeMap<BatchId, bool> {
+        let mut missing: BTreeMap<BatchId, bool> = batches.iter().map(|id| (*id, false)).collect();
+        let bases: BTreeSet<i64> = batches.iter().map(|(base, _)| *base).collect();
+        for disk in self.disks.iter().filter(|_| !batches.is_empty()) {
+            let segments = disk.segments(&self.directory);
+            for mark in segments.iter().flat_map(|segment| disk.batches(*segment)) {
+                missing
+                    .entry((mark.base, mark.digest))
+                    .and_modify(|is_behind_hole| *is_behind_hole = true);
+            }
+            let files = disk.files().into_iter();
+            for (_, file) in files
+                .filter(|(path, file)| path.contains(&self.directory) && !segments.contains(file))
+            {
+                let mut rest = disk.content(file).map_or(&[][..], |(bytes, _)| bytes);
+                while let Some(header) = BatchHeader::read(rest) {
+                    let (batch, after) = rest.split_at(header.size);
+                    if bases.contains(&header.base) {
+                        missing.remove(&(header.base, Digest::of(batch)));
+                    }
+                    rest = after;
+                }
+            }
+        }
+        missing
+    }
+}
+
+fn contains(log: &[BatchMark], (base, digest): BatchId) -> bool {
+    let found = log.binary_search_by_key(&base, |mark| mark.base);
+    found.is_ok_and(|at| log[at].digest == digest)
+}

@@ -1,0 +1,316 @@
+//! Constructed histories for the fault budget, Durability and Availability.
+
+use bytes::Bytes;
+use seedlog_core::{
+    controller::records::{PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1},
+    event::Event,
+    ids::{Epoch, NodeId, Uuid},
+    storage::{FileOp, FilePath, LogDirId},
+};
+
+use super::{
+    Checker, NodeChange,
+    availability::Availability,
+    bench::{Bench, OLD_ID, REPLICATED, log, metadata_records, partition, sound},
+    converges::IsrRegrow,
+    durability::Durability,
+    lost_write::LostWrite,
+};
+use crate::{
+    disk::{DamageDone, Disk},
+    ghost::Promise,
+    history::{Acks, Place},
+    node::{PartitionProbe, Probe},
+};
+
+const ALL: &[i32] = &[1, 2, 3];
+const FIRST_HALF: &[u64] = &[1, 2, 3, 4, 5];
+
+const fn policy(durable: bool, min_isr: usize) -> Promise {
+    Promise {
+        durable,
+        min_isr,
+        ..REPLICATED
+    }
+}
+
+fn replica(node: usize, isr: &[i32], end: i64) -> PartitionProbe {
+    let isr: Vec<NodeId> = isr.iter().copied().map(NodeId).collect();
+    PartitionProbe {
+        leads: node == 0,
+        maximal_isr: isr.clone(),
+        isr,
+        end,
+        written: end,
+        flushed: end,
+        high_watermark: end,
+        ..sound()
+    }
+}
+
+/// Three replicas hold offsets 0 to 9 in two batches. Node 0 acknowledged both with this ISR.
+fn acknowledged<C: Checker>(checker: C, promise: Promise, isr: &[i32]) -> Bench<C> {
+    let mut bench = Bench::of(checker, promise);
+    for node in [0, 1, 2, 0] {
+        bench.on(node);
+        bench.disk = Disk::new(1);
+        log(&mut bench.disk, &[(0, 5), (5, 10)]);
+        bench.node(NodeChange::Ready);
+        bench.probe(replica(node, isr, 10));
+    }
+    for (write, base) in [(1, 0), (6, 5)] {
+        bench.write(write, Acks::All, 5);
+        bench.caused_ack(write, base, Some(bench.disk.step()));
+    }
+    bench
+}
+
+/// How a replica loses its second batch.
+#[derive(Clone, Copy, Debug)]
+enum Cause {
+    Power,
+    Restore,
+    Corruption,
+    Broker,
+}
+
+fn lose_tail<C: Checker>(bench: &mut Bench<C>, node: usize, cause: Cause) {
+    bench.on(node);
+    let before = &bench.view();
+    bench.disk = Disk::new(1);
+    log(&mut bench.disk, &[(0, 5)]);
+    let done = DamageDone {
+        path: "t-0/0.log".to_owned(),
+        at: 0,
+    };
+    match cause {
+        Cause::Power => bench.lose_power(before),
+        Cause::Restore => bench.node(NodeChange::Restored { before }),
+        Cause::Corruption => bench.node(NodeChange::Damaged(&done)),
+        Cause::Broker => {}
+    }
+    bench.show_disks();
+}
+
+#[test]
+fn record_may_leave_the_log_only_beyond_the_budget() {
+    use Cause::{Corruption, Power, Restore};
+    let cases: &[(Promise, &[i32], &[Cause], bool)] = &[
+        (policy(true, 1), ALL, &[Power, Power, Power], false),
+        (policy(true, 1), ALL, &[Restore, Power, Power], false),
+        (policy(true, 1), ALL, &[Corruption], false),
+        (policy(true, 2), ALL, &[Restore, Restore], true),
+        (policy(true, 1), &[1], &[Restore], true),
+        (policy(false, 1), ALL, &[Power, Power], false),
+        (policy(false, 2), ALL, &[Restore, Power], false),
+        (policy(false, 2), ALL, &[Power, Power, Power], true),
+        (policy(false, 2), &[1, 2], &[Power, Power], true),
+        // Below min ISR the leader commits nothing, so the others still hold everything.
+        (policy(false, 2), &[1], &[Power], false),
+    ];
+    for (promise, isr, causes, is_allowed) in cases {
+        let mut bench = acknowledged(LostWrite, *promise, ALL);
+        bench.probe(replica(0, isr, 10));
+        for (node, cause) in causes.iter().enumerate() {
+            lose_tail(&mut bench, node, *cause);
+        }
+        bench.drain(FIRST_HALF);
+        assert_eq!(bench.is_ok(), *is_allowed, "{promise:?} {isr:?} {causes:?}");
+    }
+}
+
+#[test]
+fn loss_beyond_the_budget_covers_only_what_was_destroyed() {
+    let mut bench = acknowledged(LostWrite, policy(false, 2), ALL);
+    for node in 0..3 {
+        lose_tail(&mut bench, node, Cause::Power);
+    }
+    bench.drain(&[1, 2, 3, 4]);
+    assert!(bench.rejects("at offset 4"));
+}
+
+#[test]
+fn disk_that_has_its_records_again_no_longer_counts() {
+    let mut bench = acknowledged(LostWrite, policy(true, 2), ALL);
+    lose_tail(&mut bench, 1, Cause::Restore);
+    log(&mut bench.disk, &[(5, 10)]);
+    bench.probe(replica(1, ALL, 10));
+    lose_tail(&mut bench, 2, Cause::Restore);
+    bench.drain(FIRST_HALF);
+    assert!(bench.rejects("at offset 5"));
+}
+
+#[test]
+fn leader_that_proposed_to_go_on_alone_is_the_only_holder() {
+    let mut bench = acknowledged(LostWrite, policy(true, 1), ALL);
+    bench.event(Event::IsrProposed {
+        partition: partition(),
+        epoch: Epoch(0),
+        isr: vec![NodeId(1)],
+    });
+    lose_tail(&mut bench, 0, Cause::Restore);
+    bench.drain(FIRST_HALF);
+    assert!(bench.is_ok());
+}
+
+#[test]
+fn only_a_fault_may_take_the_last_copy() {
+    for (last, is_ok) in [(Cause::Broker, false), (Cause::Power, true)] {
+        let mut bench = acknowledged(Durability::default(), policy(true, 2), ALL);
+        lose_tail(&mut bench, 0, Cause::Restore);
+        lose_tail(&mut bench, 1, Cause::Restore);
+        assert!(bench.is_ok());
+        lose_tail(&mut bench, 2, last);
+        assert_eq!(!bench.rejects("offsets 5..=9 of t-0"), is_ok);
+    }
+}
+
+#[test]
+fn last_copy_may_be_set_aside_but_not_removed_from_there() {
+    let mut bench = acknowledged(Durability::default(), policy(true, 2), ALL);
+    lose_tail(&mut bench, 0, Cause::Restore);
+    lose_tail(&mut bench, 1, Cause::Restore);
+    bench.on(2);
+    let [from, to] = ["t-0", "t-0.aside"].map(|name| FilePath::root(LogDirId(0)).join(name));
+    bench
+        .disk
+        .apply(&FileOp::Rename {
+            from,
+            to: to.clone(),
+        })
+        .unwrap();
+    bench.show_disks();
+    assert!(bench.is_ok());
+    bench.disk.apply(&FileOp::RemoveDir { dir: to }).unwrap();
+    bench.show_disks();
+    assert!(bench.rejects("are on no disk"));
+}
+
+/// The metadata of three brokers, in which broker 1 has just been elected.
+fn election(are_others_fenced: bool) -> Vec<Bytes> {
+    let broker = |id: &i32| {
+        Record::from(RegisterBrokerV1 {
+            broker_id: NodeId(*id),
+            broker_epoch: 1,
+            incarnation_id: Uuid([1; 16]),
+            endpoints: Vec::new(),
+            rack: None,
+            log_dirs: Vec::new(),
+            features: Vec::new(),
+            fenced: are_others_fenced && *id != 1,
+            in_controlled_shutdown: false,
+        })
+    };
+    let topic = Record::from(TopicV1 {
+        name: "t".to_owned(),
+        topic_id: OLD_ID,
+    });
+    let created = Record::from(PartitionV1 {
+        topic_id: OLD_ID,
+        partition_id: 0,
+        replicas: ALL.iter().copied().map(NodeId).collect(),
+        directories: vec![Uuid::ZERO; 3],
+        isr: vec![NodeId(2)],
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        removing_replicas: Vec::new(),
+        adding_replicas: Vec::new(),
+        leader: NodeId(2),
+        leader_recovering: false,
+        leader_epoch: Epoch(0),
+        partition_epoch: 0,
+    });
+    let elected = Record::from(PartitionChangeV1 {
+        isr: Some(vec![NodeId(1)]),
+        leader: Some(NodeId(1)),
+        ..PartitionChangeV1::none(OLD_ID, 0)
+    });
+    let records = ALL.iter().map(broker).chain([topic, created, elected]);
+    records
+        .map(|record| record.encode().unwrap().into())
+        .collect()
+}
+
+#[test]
+fn even_an_unclean_election_must_not_pass_over_a_longer_live_log() {
+    for are_others_fenced in [false, true] {
+        let promise = Promise {
+            unclean: true,
+            ..REPLICATED
+        };
+        let mut bench = acknowledged(Durability::default(), promise, ALL);
+        lose_tail(&mut bench, 0, Cause::Restore);
+        bench.pass_millis(2_000);
+        let end = metadata_records(&mut bench.disk, &election(are_others_fenced));
+        bench.quorum_of((1, 1), end, end);
+        bench.show_disks();
+        assert_eq!(
+            bench.rejects("without offset 5, which broker 2 has"),
+            !are_others_fenced
+        );
+    }
+}
+
+/// All nodes crash, and those in `lost` never return. Returns whether the others must elect a leader.
+fn is_leader_due(promise: Promise, isr: &[i32], lost: &[usize], has_diverged: bool) -> bool {
+    let mut bench = acknowledged(Availability::default(), promise, isr);
+    for node in 0..3 {
+        bench.on(node);
+        bench.node(NodeChange::Crashed);
+        if lost.contains(&node) {
+            bench.node(NodeChange::LeftBehind);
+            continue;
+        }
+        bench.node(NodeChange::Started);
+        bench.node(NodeChange::Ready);
+        let mut probe = PartitionProbe {
+            leads: false,
+            ..replica(node, isr, 10)
+        };
+        if has_diverged {
+            probe.epochs.push((Epoch(i32::try_from(node).unwrap()), 10));
+            probe.end = 11;
+        }
+        bench.probe(probe);
+    }
+    for millis in [1_000, 20_000] {
+        bench.pass_millis(millis);
+        bench.show(&Probe::default());
+        assert!(bench.is_ok(), "within the bound");
+    }
+    bench.pass_millis(5_000);
+    bench.show(&Probe::default());
+    bench.rejects("t-0 has none since")
+}
+
+#[test]
+fn leader_is_due_after_an_outage_if_the_live_holders_suffice() {
+    for min_isr in [1, 2] {
+        let (durable, replicated) = (policy(true, min_isr), policy(false, min_isr));
+        assert!(is_leader_due(durable, ALL, &[0], false));
+        assert!(is_leader_due(durable, ALL, &[], true));
+        assert!(is_leader_due(replicated, ALL, &[], false));
+        assert!(is_leader_due(replicated, &[1, 2], &[2], false));
+        assert!(!is_leader_due(durable, ALL, &[0], true));
+        assert!(!is_leader_due(durable, &[1, 2], &[0], false));
+        assert!(!is_leader_due(replicated, ALL, &[0], false));
+    }
+}
+
+#[test]
+fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
+    for has_left_log in [false, true] {
+        let mut bench = acknowledged(IsrRegrow::default(), policy(false, 2), &[1, 2]);
+        let end = if has_left_log { 5 } else { 10 };
+        for node in [0, 1].into_iter().filter(|_| has_left_log) {
+            lose_tail(&mut bench, node, Cause::Power);
+        }
+        for node in [0, 1] {
+            bench.on(node);
+            bench.probe(replica(node, &[1, 2], end));
+        }
+        bench.judge();
+        assert_eq!(bench.is_ok(), has_left_log);
+        assert_eq!(bench.ghost().is_stranded(2, Place(0)), has_left_log);
+    }
+}
