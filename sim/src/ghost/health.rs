@@ -45,8 +45,9 @@ impl NodeHealth {
             .unwrap_or(default)
     }
 
+    /// Whether a process runs that has registered.
     pub(crate) const fn is_ready(&self) -> bool {
-        self.ready_since.is_some()
+        self.down_since.is_none() && self.starting_since.is_none()
     }
 
     /// Returns since when it serves at full speed, whatever its network does. This may lie in the future.

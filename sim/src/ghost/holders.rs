@@ -47,6 +47,12 @@ impl Holders {
         }
     }
 
+    /// After an unclean election, the committed records are whatever the leader has.
+    pub(super) fn replace(&mut self, leader: usize) {
+        self.sure = BTreeMap::from([(leader, Since::Interrupted)]);
+        self.possible.insert(leader);
+    }
+
     /// From now on, records may be committed by these nodes alone.
     pub(super) fn narrow(&mut self, nodes: &[usize]) {
         self.sure.retain(|node, _| nodes.contains(node));

@@ -249,8 +249,8 @@ impl Known {
             });
             self.copies.begin_anew(epoch);
             self.copies.forget(from);
-            self.holders.narrow(leader.as_slice());
             if let Some(leader) = leader {
+                self.holders.replace(leader);
                 self.losses.regain(leader, i64::MAX);
             }
             Ruling::Allowed
