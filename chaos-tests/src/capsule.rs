@@ -60,15 +60,15 @@ impl Capsule {
     }
 
     fn swarm_scenario(&self, planted: PlantedSet) -> Scenario {
+        let mut scenario = self.family.plain_scenario(self.seed, planted);
         let mut faults = self.plan.faults.iter();
-        let scenario = if faults.any(|fault| matches!(fault.what, Fault::Member { .. })) {
-            seedlog_sim::nemesis::with_applications(
-                self.family.plain_scenario(self.seed, planted),
-                self.seed,
-            )
-        } else {
-            self.family.plain_scenario(self.seed, planted)
-        };
+        if faults.any(|fault| matches!(fault.what, Fault::Join { .. })) {
+            scenario = seedlog_sim::nemesis::with_growth(scenario, self.seed);
+        }
+        let mut faults = self.plan.faults.iter();
+        if faults.any(|fault| matches!(fault.what, Fault::Member { .. })) {
+            scenario = seedlog_sim::nemesis::with_applications(scenario, self.seed);
+        }
         let mut faults = self.plan.faults.iter();
         let scenario = if faults.any(|fault| matches!(fault.what, Fault::AtStep(..))) {
             seedlog_sim::nemesis::with_transactions(scenario, self.seed)

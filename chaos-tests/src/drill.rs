@@ -173,6 +173,7 @@ pub const DRILLS: &[Drill] = &[
     single(Planted::B130, &["Healing"]),
     cluster(Planted::B131, &["Healing"]),
     cluster(Planted::B132, &["Healing"]),
+    cluster(Planted::B160, &["FailedDisk", "Rejoin"]),
     single(Planted::B103, &["RecoveryOracle"]),
     cluster(
         Planted::B104,

@@ -59,9 +59,11 @@ impl Family {
             return scenario.planted(planted);
         }
 
-        let scenario = nemesis::with_applications(self.plain_scenario(seed, planted), seed);
+        let scenario = nemesis::with_growth(self.plain_scenario(seed, planted), seed);
+        let scenario = nemesis::with_applications(scenario, seed);
         let scenario = nemesis::with_transactions(scenario, seed);
         let scenario = nemesis::with_audits(scenario, seed);
+        let scenario = nemesis::with_failed_disk(scenario, seed);
         nemesis::with_disasters(scenario, seed)
     }
 

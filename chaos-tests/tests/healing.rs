@@ -393,3 +393,30 @@ fn one_disk_that_goes_back_in_an_outage_loses_nothing() {
         assert!(allowed.all(|what| !what.contains("record")), "{kind}");
     }
 }
+
+/// The FailedDisk checker demands the handover; the others, that the node returns.
+#[test]
+fn node_with_a_stalled_disk_hands_over_and_returns() {
+    let fault = PlannedDiskFault::Stall {
+        for_ms: 30_000,
+        syncs_only: true,
+    };
+    let stall = |node| Fault::Disk {
+        node,
+        fault: fault.clone(),
+    };
+    let name = "node_with_a_stalled_disk_hands_over_and_returns";
+    let cluster = scenario(name, 3).lasting_ms(40_000);
+    let with_observer = cluster
+        .clone()
+        .late_broker()
+        .fault_at(1, Fault::Join { node: 3 });
+    for scenario in [
+        cluster.fault_at(2_000, aimed(Aim::Controller, stall(0))),
+        with_observer.fault_at(6_000, stall(3)),
+    ] {
+        let reports = check(1, &scenario);
+        assert_eq!(events(&reports, "disk-stalled"), reports.len() as u64);
+        assert_eq!(events(&reports, "disk-recovered"), reports.len() as u64);
+    }
+}

@@ -53,6 +53,8 @@ impl Budget {
                 | PlannedDiskFault::FailWrite { .. }
                 | PlannedDiskFault::FailRead { .. }
                 | PlannedDiskFault::Stall { .. }
+                | PlannedDiskFault::Hang { .. }
+                | PlannedDiskFault::ReadOnly { .. }
                 | PlannedDiskFault::Full { .. } => true,
             },
             Fault::Damage { damage, file, .. } => {

@@ -36,6 +36,7 @@ mod durability;
 mod election_safety;
 mod epoch_cache;
 mod exemptions;
+mod failed_disk;
 mod fit_members;
 mod healing;
 #[cfg(test)]
@@ -66,6 +67,7 @@ mod quorum_superset;
 mod read_repeat;
 mod real_time_order;
 mod recovery_oracle;
+mod redundancy;
 mod rejoin;
 mod replay_equal;
 mod replica_moves;
@@ -357,6 +359,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::new(healing::Healing::default()),
         Box::<pipeline_order::PipelineOrder>::default(),
         Box::<bounded_progress::BoundedProgress>::default(),
+        Box::<failed_disk::FailedDisk>::default(),
         Box::<epoch_cache::EpochCache>::default(),
         Box::<producer_snapshots::ProducerSnapshots>::default(),
         Box::<election_safety::ElectionSafety>::default(),
@@ -372,6 +375,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<unclean_exclusion::UncleanExclusion>::default(),
         Box::<fit_members::FitMembers>::default(),
         Box::<replica_moves::ReplicaMoves>::default(),
+        Box::new(redundancy::Redundancy),
         Box::<leader_completeness::LeaderCompleteness>::default(),
         Box::<trunc_below_hw::TruncBelowHw>::default(),
         Box::new(log_matching::LogMatching),

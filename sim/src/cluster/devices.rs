@@ -6,6 +6,7 @@ use super::{
     inject::{Effect, millis},
 };
 use crate::{
+    checker::NodeChange,
     disk::DiskFault,
     network::End,
     plan::{ClockFault, LinkFault, PlannedDiskFault},
@@ -49,6 +50,11 @@ impl Cluster {
                 self.plan.lossy += 1;
                 return Effect::Later;
             }
+            PlannedDiskFault::Hang { syncs_only } => return self.hang_disk(node, *syncs_only),
+            PlannedDiskFault::ReadOnly { for_ms } => {
+                device.outage.make_read_only(now.plus_millis(*for_ms));
+                return Effect::Now;
+            }
             PlannedDiskFault::Full { room, for_ms } => {
                 device.limit_room(Some(*room));
                 self.engine
@@ -58,6 +64,18 @@ impl Cluster {
         };
         device.arm(fault);
         Effect::Later
+    }
+
+    /// The cluster must go on without this node, so the other voters must be a majority.
+    fn hang_disk(&mut self, node: usize, syncs_only: bool) -> Effect {
+        if self.hosts[node].is_left_behind || !self.jury.ghost().has_quorum_without(node) {
+            return Effect::None;
+        }
+        self.hosts[node].device.outage.hang(syncs_only);
+        self.hosts[node].is_left_behind = true;
+        self.jury.ghost_mut().health.of_mut(node).slow_for_good();
+        self.node_changed(node, NodeChange::LeftBehind);
+        Effect::Now
     }
 
     pub(super) fn upset_clock(&mut self, node: usize, fault: ClockFault) -> Effect {

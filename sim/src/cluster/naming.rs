@@ -78,6 +78,8 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::ScrubFailed { .. } => "scrub-failed",
         Event::ScrubCompleted { .. } => "scrub-completed",
         Event::NodeDown { .. } => "node-down",
+        Event::DiskStalled { .. } => "disk-stalled",
+        Event::DiskRecovered => "disk-recovered",
         Event::FolderPutAside { .. } => "folder-put-aside",
         Event::SegmentRolled { .. } => "segment-rolled",
         Event::LogCompacted { .. } => "log-compacted",

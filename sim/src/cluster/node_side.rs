@@ -506,6 +506,8 @@ impl Cluster {
             }
         }
         let (ticket, at) = self.hosts[node].device.submit(now, op);
+        let health = self.jury.ghost_mut().health.of_mut(node);
+        health.disk.see_operation(now, at);
         if let Some(strike) = strike
             && strike.moment != Moment::Before
         {

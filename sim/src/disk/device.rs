@@ -6,7 +6,7 @@ use seedlog_core::storage::{
     Completion, FaultKind, FileId, FileOp, FilePath, OpId, OpResult, StorageFault, StorageOp,
 };
 
-use super::{Disk, InodeId, Loss, Survival, SyncScope, lane::Lane};
+use super::{Disk, InodeId, Loss, Survival, SyncScope, lane::Lane, outage::Outage};
 use crate::{
     plan::{Glob, OpKind},
     random::Stream,
@@ -139,6 +139,7 @@ pub enum DeviceEvent {
 pub struct Device {
     /// The disk itself.
     pub disk: Disk,
+    pub(crate) outage: Outage,
     latency: Latency,
     stream: Stream,
     in_flight: BTreeMap<u64, InFlight>,
@@ -171,6 +172,7 @@ impl Device {
         disk.revert_on_failed_sync(latency.reverts);
         Self {
             disk,
+            outage: Outage::default(),
             latency,
             stream,
             in_flight: BTreeMap::new(),
@@ -190,7 +192,7 @@ impl Device {
         let StorageOp { id, op } = op;
         let is_sync = matches!(op, FileOp::Sync { .. });
         let mut effect = now.plus_nanos(self.draw_latency(is_sync));
-        effect = self.stall(effect, is_sync);
+        effect = self.stall(self.outage.delay(effect, is_sync), is_sync);
         let mut done = effect;
         if self.stream.permille(self.latency.late_permille) {
             done = effect.plus_nanos(
@@ -330,6 +332,7 @@ impl Device {
     /// Ends every fault that still waits.
     pub fn heal(&mut self) {
         self.armed.clear();
+        self.outage.heal();
         self.lies_until = SimTime::START;
         self.limit_room(None);
         self.latency.slow_permille = 0;
@@ -417,7 +420,8 @@ impl Device {
 
     fn take_effect(&mut self, now: SimTime, flight: &mut InFlight) {
         let fault = self.armed_fault(now, &flight.op, flight.scope.as_ref());
-        let fault_free = fault.is_none();
+        let rejected = self.outage.rejects(now, &flight.op);
+        let fault_free = fault.is_none() && rejected.is_none();
         let result = match (fault, &flight.scope) {
             (Some(fault), _) => self.fail(&fault, flight),
             (None, Some(scope)) => {
@@ -430,7 +434,7 @@ impl Device {
                 }
                 Ok(OpResult::Done)
             }
-            (None, None) => self.disk.apply(&flight.op),
+            (None, None) => rejected.map_or_else(|| self.disk.apply(&flight.op), Err),
         };
         if let Err(error) = &result
             && error.kind == FaultKind::NoSpace

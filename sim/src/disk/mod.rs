@@ -18,6 +18,7 @@ mod device;
 mod file;
 mod lane;
 mod ledger;
+mod outage;
 mod rollback;
 mod segments;
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::METADATA_FOLDER;
+use super::{METADATA_FOLDER, disk_trouble::DiskTrouble};
 use crate::{
     checker::NodeChange,
     disk::Disk,
@@ -33,6 +33,9 @@ pub(crate) struct NodeHealth {
     ready_since: Option<SimTime>,
     /// The end of the last fault that slows its process, disk or clock.
     slowed_until: SimTime,
+    /// The same without faults of the disk.
+    pub(crate) paused_until: SimTime,
+    pub(crate) disk: DiskTrouble,
     /// When the last connection that a fault silenced has timed out.
     cut_until: SimTime,
 }
@@ -67,8 +70,19 @@ impl NodeHealth {
         self.started_at.max(self.slowed_until).max(self.cut_until)
     }
 
+    /// Like [`Self::healthy_since`], whatever its disk does.
+    pub(crate) fn responsive_since(&self) -> SimTime {
+        let ready = self.ready_since.unwrap_or(SimTime::NEVER);
+        ready.max(self.paused_until).max(self.cut_until)
+    }
+
+    pub(crate) const fn slow_for_good(&mut self) {
+        self.slowed_until = SimTime::NEVER;
+    }
+
     /// A failed fsync, or an error outside the partition directories, concerns the whole log directory.
     pub(crate) fn see_io_error(&mut self, at: SimTime, kind: OpKind, path: &str) {
+        self.disk.see_error(at, kind, path);
         let directory = path
             .split_once('/')
             .map(|(directory, _)| directory.to_owned());
@@ -187,13 +201,22 @@ impl Health {
             | Fault::Clock {
                 node,
                 fault: ClockFault::Stall { for_ms },
-            }
-            | Fault::Disk {
-                node,
-                fault:
-                    PlannedDiskFault::Stall { for_ms, .. } | PlannedDiskFault::Full { for_ms, .. },
             } => {
                 let health = self.of_mut(node);
+                health.paused_until = health.paused_until.max(at.plus_millis(for_ms));
+                health.slowed_until = health.slowed_until.max(health.paused_until);
+            }
+            Fault::Disk {
+                node,
+                fault:
+                    ref fault @ (PlannedDiskFault::Stall { for_ms, .. }
+                    | PlannedDiskFault::Full { for_ms, .. }
+                    | PlannedDiskFault::ReadOnly { for_ms }),
+            } => {
+                let health = self.of_mut(node);
+                if matches!(fault, PlannedDiskFault::ReadOnly { .. }) {
+                    health.disk.see_read_only(at.plus_millis(for_ms));
+                }
                 health.slowed_until = health.slowed_until.max(at.plus_millis(for_ms));
             }
             Fault::PowerLoss { node, down_ms, .. } => {

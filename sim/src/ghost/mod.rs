@@ -21,6 +21,7 @@ mod batches;
 mod changes;
 mod copies;
 mod deletion;
+mod disk_trouble;
 mod excuse;
 mod gone;
 mod health;

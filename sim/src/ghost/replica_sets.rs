@@ -22,7 +22,7 @@ pub(crate) struct ReplicaSets {
     removed: BTreeSet<(usize, Place)>,
     /// A broker joined, and no operator has changed a topic or an assignment since.
     has_grown: bool,
-    has_manual: bool,
+    pub(crate) has_manual: bool,
     pub(crate) draining: Vec<NodeId>,
     /// The first broken guarantee, with the observation.
     pub(crate) violation: Option<(&'static str, String)>,

@@ -24,7 +24,9 @@ mod beside;
 mod cluster;
 mod compaction;
 mod disasters;
+mod failed_disks;
 mod flush_intervals;
+mod growth;
 mod moves;
 mod quorum;
 mod recreation;
@@ -35,6 +37,8 @@ pub use applications::with_applications;
 pub use audits::with_audits;
 pub use cluster::cluster_swarm;
 pub use disasters::with_disasters;
+pub use failed_disks::with_failed_disk;
+pub use growth::with_growth;
 pub use transactions::with_transactions;
 
 /// Draws fault plans.

@@ -63,6 +63,16 @@ pub enum PlannedDiskFault {
         /// For how long, milliseconds. The next fsync after that writes the cache out.
         for_ms: u64,
     },
+    /// No operation ever completes again, also after a restart and when all other faults end.
+    Hang {
+        /// Whether only fsyncs hang.
+        syncs_only: bool,
+    },
+    /// The file system is remounted read-only.
+    ReadOnly {
+        /// For how long, milliseconds.
+        for_ms: u64,
+    },
 }
 
 impl PlannedDiskFault {

@@ -250,6 +250,8 @@ impl Fault {
                 }
                 PlannedDiskFault::Stall { .. } => "disk-stall",
                 PlannedDiskFault::Full { .. } => "disk-full",
+                PlannedDiskFault::Hang { .. } => "disk-hung",
+                PlannedDiskFault::ReadOnly { .. } => "disk-read-only",
             },
             Self::Clock { fault, .. } => match fault {
                 ClockFault::Jump { .. } => "clock-jump",

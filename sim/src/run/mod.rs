@@ -330,9 +330,9 @@ fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
     cluster.wind_down();
     let limit = cluster.now().plus_millis(scenario.settle_ms);
     let settled = cluster.run(limit, |cluster| cluster.all_idle() && cluster.all_ready());
-    if scenario.brokers > 1 {
+    if scenario.nodes() > 1 {
         // Copies that lag catch up, replicas join, and everybody hears of it.
-        let limit = cluster.now().plus_millis(scenario.calm_ms);
+        let limit = cluster.now().plus_millis(calm_ms(cluster, scenario));
         cluster.run(limit, |_| false);
         catch_up(cluster);
     }
@@ -345,6 +345,14 @@ fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
             scenario.settle_ms
         )
     })
+}
+
+/// The bound on the handover from a hung disk starts only when the last network fault has timed out.
+fn calm_ms(cluster: &Cluster, scenario: &Scenario) -> u64 {
+    const HANDOVER_MS: u64 = 45_000;
+    let ghost = cluster.jury().ghost();
+    let is_hung = |node| ghost.health.of(node).disk.last_hung_until() > Some(cluster.now());
+    scenario.calm_ms + u64::from((0..ghost.nodes()).any(is_hung)) * HANDOVER_MS
 }
 
 /// Replicas that lag far need longer than the calm: at most as long as what they lack takes over these links and onto these disks.

@@ -452,7 +452,7 @@ impl Scenario {
             kind: Kind::Broker,
         }];
         // A node alone talks to itself without a connection.
-        if self.brokers > 1 && is_voter {
+        if self.nodes() > 1 && is_voter {
             listeners.push(controller_listener(node));
         }
         if SecurityProtocol::of_listener(&self.properties, "SASL").uses_sasl() {

@@ -171,6 +171,9 @@ fn disk(fault: &PlannedDiskFault) -> Wording {
             syncs_only: true,
         } => lasting("fsync stalls", for_ms),
         PlannedDiskFault::Stall { for_ms, .. } => lasting("disk stalls", for_ms),
+        PlannedDiskFault::Hang { syncs_only: true } => ("fsync hangs for good".to_owned(), None),
+        PlannedDiskFault::Hang { .. } => ("disk hangs for good".to_owned(), None),
+        PlannedDiskFault::ReadOnly { for_ms } => lasting("disk is read-only", for_ms),
         PlannedDiskFault::Full { room, for_ms } => {
             lasting(format!("disk has {room} bytes free"), for_ms)
         }
