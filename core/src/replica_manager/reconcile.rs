@@ -236,7 +236,11 @@ impl ReplicaManager {
             self.isr_proposals.withdraw(slot);
         }
         if !partition.replicas.contains(&self.node_id) {
-            self.remove_replica(env, slot, "delete");
+            let is_last = self
+                .partitions
+                .get(slot)
+                .is_some_and(Partition::has_rejected_cut);
+            self.remove_replica(env, slot, if is_last { "stray" } else { "delete" });
         }
     }
 

@@ -154,8 +154,6 @@ pub(super) struct Following {
     pub(super) is_trusted: bool,
     /// The next pause if the leader does not know of this epoch yet.
     pub(super) early_pause_ms: u64,
-    /// Whether a truncation of committed records was rejected and reported in this epoch.
-    pub(super) has_rejected_cut: bool,
     told: Option<Readiness>,
 }
 
@@ -170,7 +168,6 @@ impl Following {
             restart: Vec::new(),
             is_trusted: false,
             early_pause_ms: 10,
-            has_rejected_cut: false,
             told: None,
         }
     }

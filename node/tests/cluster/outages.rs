@@ -8,6 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use seedlog_core::protocol::messages::{
+    AlterPartitionReassignmentsRequestData, alter_partition_reassignments_request as alter,
+};
 use seedlog_test_support::{
     application::{Applications, wait_until},
     broker::{Process, Site, free_ports},
@@ -28,6 +31,7 @@ const ORDERS_OF_THREE: [[usize; 3]; 6] = [
     [3, 2, 1],
 ];
 const ORDERS_OF_FIVE: [[usize; 5]; 3] = [[1, 2, 3, 4, 5], [5, 3, 1, 4, 2], [4, 2, 5, 1, 3]];
+const PAIR: &str = "pair";
 const TOPICS: [&str; 3] = [TOPIC, "__consumer_offsets", "__transaction_state"];
 
 struct Cluster {
@@ -242,9 +246,8 @@ pub(crate) fn node_restored_from_snapshot(setting: &Setting) -> String {
     "no record, transaction or offset lost".to_owned()
 }
 
-/// Beyond the fault budget: the only ISR member is rolled back, while the intact replicas are down.
-pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
-    const PAIR: &str = "pair";
+/// Beyond the fault budget: the only ISR member is rolled back while the intact replica is down. Returns their ids.
+fn roll_back_lone_leader(setting: &Setting) -> (Cluster, usize, usize) {
     let mut cluster = Cluster::begin(setting, (3, 3), 1);
     let mut connection = Connection::to(cluster.sites[0].address());
     let created = connection.create_replicated(PAIR, (1, 2), &[]);
@@ -277,22 +280,45 @@ pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
     wait_until("the follower's alert", || {
         cluster.log_contains(follower, "not truncating committed records")
     });
+    (cluster, leader, follower)
+}
+
+pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
+    let (cluster, _, follower) = roll_back_lone_leader(setting);
     let segment = cluster.sites[follower - 1].partition(PAIR, 0);
     let segment = segment.join(format!("{:020}.log", 0));
     assert_eq!(values(&segment), ["kept", "rolled-back", "last"]);
-
-    connection = Connection::to(cluster.sites[0].address());
-    connection.configure_brokers("unclean.leader.election.enable", "true");
+    Connection::to(cluster.sites[0].address())
+        .configure_brokers("unclean.leader.election.enable", "true");
     cluster.await_partitions("the pair", &[PAIR], |it| it.in_sync.len() == 2);
     assert_eq!(values(&segment), ["kept"]);
-    let entries = fs::read_dir(cluster.data(follower)).expect("a data directory");
-    let copy = entries.flatten().find(|entry| {
-        let name = entry.file_name().to_string_lossy().into_owned();
-        name.starts_with("pair-0.") && name.ends_with("-truncated")
-    });
-    let copy = copy.expect("a copy").path().join(format!("{:020}.log", 1));
+    let copy = set_aside(&cluster, follower, "-truncated").expect("a copy");
+    let copy = copy.join(format!("{:020}.log", 1));
     assert_eq!(values(&copy), ["rolled-back", "last"]);
-    "truncated only when allowed, and set aside".to_owned()
+    drop(cluster);
+
+    let (cluster, leader, follower) = roll_back_lone_leader(setting);
+    let target = vec![i32::try_from(leader).expect("a small id")];
+    let partition = alter::ReassignablePartition::default().with_replicas(Some(target));
+    let topic = alter::ReassignableTopic::default()
+        .with_name(PAIR.to_owned().into())
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
+    let response = Connection::to(cluster.sites[0].address()).call(0, &request);
+    assert_eq!(response.expect("a response").error_code, 0);
+    wait_until("the removed replica to be kept", || {
+        set_aside(&cluster, follower, "-stray").is_some()
+    });
+    "truncated only when allowed, and never erased".to_owned()
+}
+
+fn set_aside(cluster: &Cluster, id: usize, suffix: &str) -> Option<PathBuf> {
+    let entries = fs::read_dir(cluster.data(id)).expect("a data directory");
+    let found = entries.flatten().find(|entry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        name.starts_with("pair-0.") && name.ends_with(suffix)
+    });
+    found.map(|entry| entry.path())
 }
 
 fn values(segment: &Path) -> Vec<String> {

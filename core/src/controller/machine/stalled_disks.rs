@@ -26,7 +26,7 @@ impl Controller {
             .filter_map(|key| image.partition_at(key))
             .peekable();
         let has_successor = match partitions.peek() {
-            Some(_) => partitions.any(|partition| partition.isr.iter().any(is_successor)),
+            Some(_) => partitions.any(|partition| partition.holders().any(|id| is_successor(&id))),
             None => image.brokers().keys().any(is_successor),
         };
         // A stalled controller still leads only if the quorum cannot commit without its disk.

@@ -105,6 +105,8 @@ pub struct Partition {
     start_reason: Option<StartReason>,
     elections: Elections,
     allows_unclean_election: bool,
+    /// The epoch of the last rejected truncation, until the log has been truncated.
+    rejected_cut: Option<Epoch>,
     tail_copy: Option<Box<truncated_tail::TailCopy>>,
     /// The log end at the last switch to `durable`.
     unflushed_end: Offset,
@@ -149,6 +151,7 @@ impl Partition {
             start_reason: None,
             elections: Elections::default(),
             allows_unclean_election: false,
+            rejected_cut: None,
             tail_copy: None,
             unflushed_end: 0,
             copy_source: None,

@@ -92,6 +92,11 @@ impl Partition {
         self.tail_copy.is_some()
     }
 
+    /// Returns whether this log may be the only one with some committed records.
+    pub(crate) const fn has_rejected_cut(&self) -> bool {
+        self.rejected_cut.is_some()
+    }
+
     fn may_truncate_committed(&self) -> bool {
         let committed_in = self.epoch_at(self.high_watermark - 1);
         let unclean_epoch = self.elections.unclean_epoch;
@@ -107,7 +112,7 @@ impl Partition {
     fn reject_cut(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
         if let Role::Following(following) = &mut self.role {
             following.stage = Stage::Fetching;
-            if !std::mem::replace(&mut following.has_rejected_cut, true) {
+            if self.rejected_cut.replace(following.epoch) != Some(following.epoch) {
                 effects.events.push(Event::TruncationRejected {
                     partition: self.name.clone(),
                     leader: following.leader,
@@ -270,6 +275,7 @@ impl Partition {
             fault,
         });
         if fault.is_none() {
+            self.rejected_cut = None;
             return self.start_cut(log, copy.cut, effects);
         }
         self.set_stage(Stage::Fetching);

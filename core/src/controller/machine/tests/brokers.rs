@@ -375,3 +375,21 @@ fn stalled_broker_is_fenced_only_if_another_can_take_over() {
     assert!(!beat(&mut quorum, 2, false));
     assert_eq!(quorum.controller.stalled_disks(), [NodeId(3)]);
 }
+
+#[test]
+fn stalled_sole_isr_member_is_fenced_once_a_former_member_is_back() {
+    let (mut quorum, epochs) = three(1);
+    let beat = |quorum: &mut Quorum, id: usize, (is_stalled, want_fence): (bool, bool)| {
+        let mut request = heartbeat_of(id.try_into().unwrap(), epochs[id - 1], epochs[2]);
+        request.want_fence = want_fence;
+        if is_stalled {
+            crate::protocol::health::report_stalled_disk(&mut request);
+        }
+        quorum.beat(&request).is_fenced
+    };
+    assert!(beat(&mut quorum, 1, (false, true)) && beat(&mut quorum, 2, (false, true)));
+    assert!(!beat(&mut quorum, 3, (true, false)));
+    assert_eq!(quorum.partition(0).isr, [NodeId(3)]);
+    assert!(!beat(&mut quorum, 2, (false, false)));
+    assert!(beat(&mut quorum, 3, (true, false)));
+}
