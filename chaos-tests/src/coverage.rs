@@ -11,6 +11,7 @@ const JOBS: &[&str] = &[
     "segment-removal",
     "flush-by-time",
     "log-compacted",
+    "scrub-completed",
     "directory-removal",
     "recovery-point-checkpoint",
     "high-watermark-checkpoint",
@@ -26,6 +27,7 @@ const CLUSTER_JOBS: &[&str] = &[
     "broker-expiry",
     "node-down",
     "replica-repaired",
+    "stale-replica-replaced",
     "leader-rebalance",
     "metadata-snapshot",
 ];

@@ -218,6 +218,14 @@ pub const DRILLS: &[Drill] = &[
         Planted::B51,
         &["audit-compaction", "audit-coordinator-compaction"],
     ),
+    cluster(
+        Planted::B155,
+        &["audit-compaction", "audit-coordinator-compaction"],
+    ),
+    cluster(
+        Planted::B156,
+        &["audit-compaction", "audit-coordinator-compaction"],
+    ),
     single(Planted::B52, &["audit-sequences"]),
     single(Planted::B58, &["G1a", "TxnCompletes", "ExactlyOnce"]),
     single(Planted::B59, &["G1a", "TxnAtomic"]),

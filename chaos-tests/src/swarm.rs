@@ -64,6 +64,7 @@ impl Family {
         let scenario = nemesis::with_transactions(scenario, seed);
         let scenario = nemesis::with_audits(scenario, seed);
         let scenario = nemesis::with_failed_disk(scenario, seed);
+        let scenario = nemesis::with_bad_segments(scenario, seed);
         nemesis::with_disasters(scenario, seed)
     }
 
@@ -157,7 +158,7 @@ fn damaging_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let mut scenario = scenario.beyond_budget();
     for _ in 0..stream.within(1..=4) {
         let at = stream.within(15_000..=60_000);
-        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero]);
+        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]);
         let down_ms = stream.magnitude(1..=500);
         let clean = stream.one_in(4);
         let folder = *stream.pick(&["t*", "t0-0", "t0-0", "t1-0"]);

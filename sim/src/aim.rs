@@ -36,6 +36,7 @@ impl Fault {
             | Self::CleanStop { node, .. }
             | Self::Wipe { node, .. }
             | Self::Damage { node, .. }
+            | Self::Corrupt { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
             | Self::Snapshot { node }

@@ -33,9 +33,9 @@ pub enum Audit {
     Cluster,
     /// Removes a voter and adds it again. Needs a scenario without auto-joining voters.
     Voters,
-    /// Compares the replicas of a compacted topic with a model. Needs a `log.cleaner.backoff.ms` of at most 1,500.
+    /// Compares the replicas of a compacted topic with a model, and moves lagging ones away and back. Needs a `log.cleaner.backoff.ms` of at most 1,500.
     Compaction,
-    /// The same with aborted transactions, offset commits and compacted internal topics. Needs a scenario without applications.
+    /// The same with transactions, offset commits and compacted internal topics. Needs a scenario without applications.
     CoordinatorCompaction,
     /// Moves the partition to two to four random brokers, then cancels, redirects or reverses that. Needs several replicas or one broker.
     Reassignment,
@@ -122,4 +122,6 @@ pub(crate) enum Basis {
     OffsetsTopic,
     /// Compacted topics, which only the audit models.
     Compacted,
+    /// The bytes of one replica of such a topic. A broker does not verify again what it has written or read before.
+    CompactedReplica,
 }

@@ -2,10 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    disk::Damage,
-    plan::{Fault, PlannedDiskFault},
-};
+use crate::plan::{Fault, PlannedDiskFault};
 
 /// What the system promises about itself, and whether the run may go beyond it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,10 +54,10 @@ impl Budget {
                 | PlannedDiskFault::ReadOnly { .. }
                 | PlannedDiskFault::Full { .. } => true,
             },
-            Fault::Damage { damage, file, .. } => {
+            Fault::Damage { file, .. } | Fault::Corrupt { file, .. } => {
                 let rebuilt = REBUILT.iter().any(|name| file.matches(name))
                     && !NEEDED.iter().any(|name| file.matches(name));
-                rebuilt || (lossy + 1 < self.min_isr && *damage != Damage::Remove)
+                rebuilt || lossy + 1 < self.min_isr
             }
             // Under `durable` any number of these is promised to be survived; under `replicated` what they take from
             // unsynced tails is a loss that the checkers count.
@@ -109,7 +106,7 @@ const NEEDED: &[&str] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::Glob;
+    use crate::{disk::Damage, plan::Glob};
 
     fn damage(file: &str) -> Fault {
         Fault::Damage {

@@ -113,6 +113,7 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "recreation",
     "lull",
     "wipe",
+    "live-corruption",
     "standing-crash",
     "standing-cut",
     "standing-slow",

@@ -182,6 +182,10 @@ pub(super) fn judge_mismatch(
                     .any(|topic| path.starts_with(topic))
             })
     };
+    let is_any_corrupt = (0..ghost.nodes()).any(has_corrupt_compacted_log);
+    let lossy_disks = (0..ghost.nodes())
+        .filter(|node| has_corrupt_compacted_log(*node) || ghost.health.of(*node).was_wiped)
+        .count();
     match mismatch.basis {
         Basis::Log(place) | Basis::TimeIndex(place) if was_hit(place) => {
             verdict.allow("audit of a log that lost records meanwhile")
@@ -200,10 +204,14 @@ pub(super) fn judge_mismatch(
             mismatch.guarantee,
             format!("{}, {}", places.partition(place), mismatch.seen),
         ),
-        Basis::Compacted if (0..ghost.nodes()).any(has_corrupt_compacted_log) => {
+        Basis::CompactedReplica if is_any_corrupt => {
+            verdict.allow("corrupt bytes served from a corrupted compacted replica")
+        }
+        // These topics have min ISR 2, or one replica.
+        Basis::Compacted if is_any_corrupt && lossy_disks >= ghost.nodes().min(2) => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {
+        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted | Basis::CompactedReplica => {
             verdict.fail(mismatch.guarantee, &mismatch.seen)
         }
     }

@@ -198,6 +198,7 @@ impl Cluster {
                 down_ms,
                 clean,
             } => self.stop_and_damage(*node, *damage, file, millis(*down_ms), *clean),
+            Fault::Corrupt { node, damage, file } => self.corrupt(*node, *damage, file),
             Fault::Disk { node, fault } => self.arm_disk(*node, fault),
             Fault::Clock { node, fault } => self.upset_clock(*node, *fault),
             Fault::Link { node, fault } => self.upset_links(*node, *fault),
@@ -380,6 +381,10 @@ impl Cluster {
         }
         // What is down already, or without power, goes bad as well.
         self.crash(node, down_nanos);
+        self.corrupt(node, damage, file)
+    }
+
+    fn corrupt(&mut self, node: usize, damage: Damage, file: &Glob) -> Effect {
         if self.damage(node, damage, file) {
             Effect::Now
         } else {
@@ -387,7 +392,7 @@ impl Cluster {
         }
     }
 
-    /// Damages a file of a node that is down.
+    /// Damages a file of a node.
     pub(super) fn damage(&mut self, node: usize, damage: Damage, file: &Glob) -> bool {
         let disk = &mut self.hosts[node].device.disk;
         let Some(done) = disk.damage(damage, file, &mut self.chance) else {

@@ -44,6 +44,17 @@ pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
         };
         scenario = scenario.fault(when, fault);
     }
+    // Long enough for the audit to move a replica away, for tombstones to expire, and for the replica to be moved back.
+    if scenario.brokers > 1 && stream.one_in(2) {
+        let (node, down_ms) = (
+            stream.index(scenario.brokers),
+            stream.within(15_000..=25_000),
+        );
+        scenario = scenario.fault_at(
+            stream.within(5_000..=15_000),
+            Fault::Crash { node, down_ms },
+        );
+    }
     scenario
         .property(
             "log.cleaner.backoff.ms",

@@ -30,6 +30,7 @@ mod growth;
 mod moves;
 mod quorum;
 mod recreation;
+mod segments;
 mod transactions;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
@@ -39,6 +40,7 @@ pub use cluster::cluster_swarm;
 pub use disasters::with_disasters;
 pub use failed_disks::with_failed_disk;
 pub use growth::with_growth;
+pub use segments::with_bad_segments;
 pub use transactions::with_transactions;
 
 /// Draws fault plans.

@@ -6,7 +6,7 @@ use crate::{
     scenario::Scenario,
 };
 
-/// For scenarios without other audits, which expect replicas to stay where they are.
+/// For scenarios with no audit but that of compaction: the others expect replicas to stay where they are.
 pub(super) fn with_moves(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("moves");
     if stream.one_in(2) || scenario.plan.recreates() {
@@ -34,5 +34,5 @@ pub(super) fn with_moves(mut scenario: Scenario, seed: u64) -> Scenario {
         let at = stream.within(1..=scenario.safety_ms * 3 / 4);
         scenario = scenario.fault_at(at, Fault::Audit { audit, place });
     }
-    scenario
+    super::compaction::with_compaction(scenario, seed)
 }

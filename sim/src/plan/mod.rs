@@ -218,6 +218,15 @@ pub enum Fault {
         /// The first of the consecutive voters that are wiped.
         first: usize,
     },
+    /// A file is corrupted or removed while the broker runs.
+    Corrupt {
+        /// The node.
+        node: usize,
+        /// In what way.
+        damage: Damage,
+        /// The files to draw from.
+        file: Glob,
+    },
 }
 
 /// The kind of [`Fault::Recreate`].
@@ -240,6 +249,7 @@ impl Fault {
             Self::CleanStop { .. } => "clean-stop",
             Self::Wipe { .. } => "wipe",
             Self::Damage { damage, .. } => damage.kind(),
+            Self::Corrupt { .. } => "live-corruption",
             Self::Disk { fault, .. } => match fault {
                 PlannedDiskFault::FailSync { .. } => "failed-sync",
                 PlannedDiskFault::FailWrite { .. } => "write-error",
@@ -311,6 +321,7 @@ impl Fault {
             | Self::CleanStop { node, .. }
             | Self::Wipe { node, .. }
             | Self::Damage { node, .. }
+            | Self::Corrupt { node, .. }
             | Self::Disk { node, .. }
             | Self::Clock { node, .. }
             | Self::Snapshot { node }

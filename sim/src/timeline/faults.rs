@@ -103,16 +103,8 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             file,
             down_ms,
             ..
-        } => {
-            let damage = match damage {
-                Damage::FlipBit => "bit flip in",
-                Damage::Cut => "truncation of",
-                Damage::Zero => "zeroed bytes in",
-                Damage::Remove => "removal of",
-                Damage::RemoveDirectory => "removal of the directory of",
-            };
-            lasting(format!("{damage} {file}, down"), down_ms)
-        }
+        } => lasting(format!("{} {file}, down", corruption(*damage)), down_ms),
+        Fault::Corrupt { damage, file, .. } => (format!("{} {file}", corruption(*damage)), None),
         Fault::Disk { fault, .. } => disk(fault),
         Fault::Clock { fault, .. } => clock(fault),
         Fault::Link { fault, .. } => link(fault),
@@ -153,6 +145,16 @@ fn route(cut: &Cut, names: &Names) -> String {
         Some(_) => " (controller listener)",
     };
     format!("{} -> {}{listener}", name(cut.from), name(cut.to))
+}
+
+const fn corruption(damage: Damage) -> &'static str {
+    match damage {
+        Damage::FlipBit => "bit flip in",
+        Damage::Cut => "truncation of",
+        Damage::Zero => "zeroed bytes in",
+        Damage::Remove => "removal of",
+        Damage::RemoveDirectory => "removal of the directory of",
+    }
 }
 
 fn disk(fault: &PlannedDiskFault) -> Wording {

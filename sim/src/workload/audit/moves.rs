@@ -248,12 +248,21 @@ async fn balance(broker: &Connection, command: BalanceCommand) -> Step<BalanceRe
 }
 
 async fn reassign(broker: &Connection, target: &Target, replicas: Option<Vec<i32>>) -> Step<i16> {
+    reassign_partition(broker, &target.topic, target.partition, replicas).await
+}
+
+pub(super) async fn reassign_partition(
+    broker: &Connection,
+    topic: &str,
+    partition_index: i32,
+    replicas: Option<Vec<i32>>,
+) -> Step<i16> {
     let partitions = vec![message!(alter::ReassignablePartition {
-        partition_index: target.partition,
+        partition_index,
         replicas
     })];
     let topics = vec![message!(alter::ReassignableTopic {
-        name: text(&target.topic),
+        name: text(topic),
         partitions
     })];
     let response = broker

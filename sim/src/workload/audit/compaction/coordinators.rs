@@ -1,4 +1,4 @@
-//! Aborted transactions and offset commits, while the coordinators' own logs are compacted.
+//! Transactions and offset commits, while the coordinators' own logs are compacted.
 
 use std::collections::BTreeMap;
 
@@ -27,8 +27,10 @@ async fn coordinator(auditor: &mut Auditor, key_type: i8) -> Step<Connection> {
     auditor.broker(found.node_id).await
 }
 
-/// Aborts a transaction that spans other writes, and so often segments. An interrupted one is fenced or times out.
-pub(super) async fn abort(writer: &mut Writer<'_>) -> Step {
+/// Ends a transaction that spans other writes, and so often segments. An interrupted one is fenced or times out.
+///
+/// Most abort. A commit exposes the aborted records of a replica that lacks their marker.
+pub(super) async fn transact(writer: &mut Writer<'_>) -> Step {
     let (coordinator, name) = (
         coordinator(writer.auditor, TRANSACTION).await?,
         text(&writer.auditor.name),
@@ -67,15 +69,28 @@ pub(super) async fn abort(writer: &mut Writer<'_>) -> Step {
         topic_data
     });
     // Version 12 adds the partition to the transaction.
-    writer.leader().await?.broker.call(12, &request).await?;
+    let response = writer.leader().await?.broker.call(12, &request).await?;
+    let appended = only(only(response.responses)?.partition_responses)?;
     writer.write().await?;
+    let committed = appended.error_code == 0 && writer.auditor.stream.one_in(3);
+    if committed {
+        writer
+            .model
+            .aborted
+            .retain(|entry| !entries.contains(entry));
+        writer.model.unacknowledged.extend(&entries);
+    }
     let request = message!(m::EndTxnRequestData {
         transactional_id: name,
         producer_id,
         producer_epoch,
-        committed: false
+        committed
     });
-    succeeded(coordinator.call(5, &request).await?.error_code)
+    succeeded(coordinator.call(5, &request).await?.error_code)?;
+    if committed {
+        writer.model.acknowledge(appended.base_offset, &entries)?;
+    }
+    Ok(())
 }
 
 /// The commits of a few groups that share the one partition of the offsets topic.

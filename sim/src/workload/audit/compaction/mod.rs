@@ -2,40 +2,46 @@
 //!
 //! An interrupted request does not end the audit, so one log lives through all faults of the run.
 
+mod absence;
 mod coordinators;
 mod model;
+mod reader;
 
 use bytes::Bytes;
 use seedlog_core::{
-    batch::{BatchBuilder, Compression, NewRecord, Records},
+    batch::{BatchBuilder, Compression, NewRecord},
     protocol::ErrorCode,
 };
 
 use self::{
+    absence::Absence,
     coordinators::Offsets,
-    model::{Entries, Entry, Model},
+    model::{Entry, Model},
+    reader::{Snapshot, read},
 };
 use super::{
     Auditor,
     partition::Partition,
-    script::{Step, Stop, check, rejected, require, succeeded},
+    script::{Step, Stop, rejected, require, succeeded},
     topics,
     writes::CODECS,
 };
 use crate::{
     audit::{Audit, Basis},
-    batch::BatchHeader,
     group::OFFSETS_TOPIC,
 };
 
 /// More than the clock faults of a run add up to, and less than the age of the records' timestamps.
 const YEAR_MS: &str = "31536000000";
+const REUSED_KEYS: u8 = 24;
 
 struct Writer<'a> {
     auditor: &'a mut Auditor,
     model: Model,
     offsets: Offsets,
     records: i64,
+    last_key: u8,
+    written_once: Vec<u8>,
 }
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
@@ -43,15 +49,18 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     let uses_coordinators = auditor.plan.audit == Audit::CoordinatorCompaction;
     let must_complete = auditor.plan.must_complete;
     let model = Model {
-        tombstones_expire: auditor.stream.one_in(2),
+        tombstones_expire: auditor.stream.permille(600),
         ..Model::default()
     };
-    let name = auditor.name.clone();
+    auditor.name.push_str("-compacted");
+    let (name, mut absence) = (auditor.name.clone(), Absence::default());
     let mut writer = Writer {
         auditor,
         model,
         offsets: Offsets::default(),
         records: 0,
+        last_key: REUSED_KEYS,
+        written_once: Vec::new(),
     };
     if uses_coordinators {
         writer.create(OFFSETS_TOPIC).await?;
@@ -62,8 +71,11 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     for _ in 0..if must_complete { 3 } else { 25 } {
         tolerate(writer.write().await)?;
         if uses_coordinators {
-            tolerate(coordinators::abort(&mut writer).await)?;
+            tolerate(coordinators::transact(&mut writer).await)?;
             tolerate(writer.offsets.commit_and_check(writer.auditor).await)?;
+        }
+        if !must_complete {
+            tolerate(absence.advance(writer.auditor).await)?;
         }
         writer
             .auditor
@@ -165,20 +177,40 @@ impl Writer<'_> {
         self.replica(id).await
     }
 
-    /// Low keys are overwritten often, and high ones outlive many passes.
     fn draw_entries(&mut self) -> Vec<Entry> {
-        let stream = &mut self.auditor.stream;
-        (0..stream.within(1..=4))
+        (0..self.auditor.stream.within(1..=4))
             .map(|_| {
                 self.records += 1;
-                let value = (!stream.one_in(4)).then(|| stream.below(256) as u8);
+                let (key, is_deleted) = self.draw_key();
                 Entry {
                     timestamp: self.records,
-                    key: Some(stream.magnitude(1..=24) as u8),
-                    value,
+                    key: Some(key),
+                    value: (!is_deleted).then(|| self.auditor.stream.below(256) as u8),
                 }
             })
             .collect()
+    }
+
+    /// Returns a key, and whether to delete it. Low keys are overwritten often, and high ones outlive many passes.
+    ///
+    /// Some keys get one value and at most one tombstone, so that no later write hides a replica's loss of either.
+    fn draw_key(&mut self) -> (u8, bool) {
+        let stream = &mut self.auditor.stream;
+        match stream.below(7) {
+            0 if !self.written_once.is_empty() => {
+                let at = stream.index(self.written_once.len());
+                (self.written_once.swap_remove(at), true)
+            }
+            1 | 2 if self.last_key < u8::MAX => {
+                self.last_key += 1;
+                self.written_once.push(self.last_key);
+                (self.last_key, false)
+            }
+            _ => (
+                stream.magnitude(1..=REUSED_KEYS.into()) as u8,
+                stream.one_in(4),
+            ),
+        }
     }
 
     async fn write(&mut self) -> Step {
@@ -187,15 +219,8 @@ impl Writer<'_> {
             let entries = self.draw_entries();
             let builder = BatchBuilder::new(*self.auditor.stream.pick(&CODECS));
             self.model.unacknowledged.extend(&entries);
-            for (offset, entry) in (leader.append(encode(builder, &entries)).await?..).zip(entries)
-            {
-                self.model.unacknowledged.remove(&entry);
-                check(
-                    self.model.committed.insert(offset, entry).is_none(),
-                    "an offset is acknowledged once",
-                    offset,
-                )?;
-            }
+            self.model
+                .acknowledge(leader.append(encode(builder, &entries)).await?, &entries)?;
         }
         let keyless = Entry {
             timestamp: 0,
@@ -222,19 +247,23 @@ impl Writer<'_> {
     }
 
     async fn compare_replica(&mut self, id: i32) -> Step<bool> {
-        let replica = self.replica(id).await?;
-        let log = read(
-            &replica,
-            self.model.end(),
-            self.auditor.draw(200, 2_000) as i32,
-        )
-        .await?;
+        let snapshot = self.snapshot(id).await;
+        if matches!(snapshot, Err(Stop::Wrong(..))) {
+            self.auditor.basis = Basis::CompactedReplica;
+        }
+        self.model.judge(&snapshot?)
+    }
+
+    async fn snapshot(&mut self, id: i32) -> Step<Snapshot> {
+        let (replica, end) = (self.replica(id).await?, self.model.end());
+        let snapshot = read(&replica, end, self.auditor.draw(200, 2_000) as i32).await?;
         // A reader that a pass overtakes may see a value and miss its tombstone. Two equal reads are a snapshot.
         require(
-            log == read(&replica, self.model.end(), 1 << 20).await?,
+            snapshot == read(&replica, end, 1 << 20).await?,
             "the log changed",
         )?;
-        self.model.judge(&log)
+        self.model.identify(&snapshot)?;
+        Ok(snapshot)
     }
 }
 
@@ -252,48 +281,4 @@ fn encode(mut builder: BatchBuilder, entries: &[Entry]) -> Bytes {
             .expect("a small record");
     }
     builder.build().expect("at least one record")
-}
-
-/// Reads to the high watermark, which must be at least `end`.
-async fn read(replica: &Partition, end: i64, max_bytes: i32) -> Step<Entries> {
-    let (mut log, mut position) = (Entries::new(), 0);
-    loop {
-        let response = replica.fetch(position, max_bytes).await?;
-        succeeded(response.error_code)?;
-        require(response.high_watermark >= end, "the replica lags")?;
-        let mut bytes = response.records.unwrap_or_default();
-        require(!bytes.is_empty(), "no batch below the high watermark")?;
-        while let Some(header) = BatchHeader::read(&bytes) {
-            let batch = bytes.split_to(header.size);
-            let entries = decode(&batch)
-                .filter(|_| header.base >= position && BatchHeader::is_intact(&batch));
-            check(
-                entries.is_some(),
-                "compacted batches are valid and in order",
-                header,
-            )?;
-            log.extend(entries.filter(|_| !header.is_control()).unwrap_or_default());
-            position = header.last + 1;
-        }
-        if position >= response.high_watermark {
-            return Ok(log);
-        }
-    }
-}
-
-fn decode(batch: &[u8]) -> Option<Entries> {
-    let mut entries = Entries::new();
-    for record in &Records::open(batch, 1 << 20).ok()? {
-        let record = record.ok()?;
-        let [key, value] = [record.key, record.value].map(|field| field?.first().copied());
-        entries.insert(
-            record.offset,
-            Entry {
-                timestamp: record.timestamp,
-                key,
-                value,
-            },
-        );
-    }
-    Some(entries)
 }

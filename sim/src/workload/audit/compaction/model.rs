@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::reader::Snapshot;
 use crate::workload::audit::script::{Step, check, equal};
 
 /// A record. Its timestamp is unique, which identifies tombstones too.
@@ -22,7 +23,7 @@ pub(super) struct Model {
     pub(super) committed: Entries,
     /// Sent without an acknowledgement, so each may still appear at any offset.
     pub(super) unacknowledged: BTreeSet<Entry>,
-    /// Sent in transactions that never commit.
+    /// Sent in transactions whose commit was not requested.
     pub(super) aborted: BTreeSet<Entry>,
 }
 
@@ -33,11 +34,22 @@ impl Model {
             .map_or(0, |(offset, _)| offset + 1)
     }
 
-    /// Checks a replica's whole log, and returns whether it is fully compacted.
-    pub(super) fn judge(&mut self, log: &Entries) -> Step<bool> {
-        let mut visible = log.clone();
-        visible.retain(|_, entry| !self.aborted.contains(entry));
-        for (offset, entry) in &visible {
+    pub(super) fn acknowledge(&mut self, base_offset: i64, entries: &[Entry]) -> Step {
+        for (offset, entry) in (base_offset..).zip(entries) {
+            self.unacknowledged.remove(entry);
+            let is_new = self.committed.insert(offset, *entry).is_none();
+            check(is_new, "an offset is acknowledged once", offset)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that each record was written at its offset, and learns the offsets of unacknowledged ones.
+    pub(super) fn identify(&mut self, log: &Snapshot) -> Step {
+        for (offset, entry) in log
+            .visible
+            .iter()
+            .filter(|(_, entry)| !self.aborted.contains(entry))
+        {
             if self.unacknowledged.remove(entry) {
                 self.committed.entry(*offset).or_insert(*entry);
             }
@@ -47,7 +59,26 @@ impl Model {
                 "compaction neither moves nor changes a record",
             )?;
         }
-        let found = latest(&visible);
+        Ok(())
+    }
+
+    /// Checks the keys of a log that passed [`Self::identify`], and returns whether it is fully compacted.
+    pub(super) fn judge(&self, log: &Snapshot) -> Step<bool> {
+        check(
+            !log.lacks_start,
+            "a log without retention starts at offset 0",
+            "OFFSET_OUT_OF_RANGE",
+        )?;
+        let aborted = log
+            .visible
+            .iter()
+            .find(|(_, entry)| self.aborted.contains(entry));
+        check(
+            aborted.is_none(),
+            "an aborted record is never visible to read_committed",
+            aborted,
+        )?;
+        let found = latest(&log.visible);
         let mut compacted = Entries::new();
         for (key, (offset, entry)) in latest(&self.committed) {
             let expires =
@@ -67,7 +98,7 @@ impl Model {
                 )?;
             }
         }
-        Ok(*log == compacted)
+        Ok(log.visible == compacted && !log.has_aborted)
     }
 }
 
@@ -76,4 +107,59 @@ fn latest(entries: &Entries) -> BTreeMap<Option<u8>, (i64, Entry)> {
         .iter()
         .map(|(offset, entry)| (entry.key, (*offset, *entry)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::workload::audit::script::Stop;
+
+    #[test]
+    fn returned_deleted_key_visible_aborted_record_and_vanished_key_are_wrong() {
+        let entry = |timestamp, key, value| Entry {
+            timestamp,
+            key: Some(key),
+            value,
+        };
+        let log = [
+            entry(0, 1, Some(1)),
+            entry(1, 2, Some(2)),
+            entry(2, 1, None),
+            entry(3, 3, Some(3)),
+        ];
+        for (offsets, violated) in [
+            (&[0, 1, 2][..], None),
+            (&[1], None),
+            (
+                &[0, 1],
+                Some("the last record of a key is the last one written"),
+            ),
+            (
+                &[1, 3],
+                Some("an aborted record is never visible to read_committed"),
+            ),
+            (
+                &[2],
+                Some("a key disappears only when its tombstone expires"),
+            ),
+        ] {
+            let mut model = Model {
+                tombstones_expire: true,
+                aborted: [log[3]].into(),
+                ..Model::default()
+            };
+            model.acknowledge(0, &log[..3]).unwrap();
+            let visible = offsets.iter().map(|at| (*at, log[*at as usize])).collect();
+            let snapshot = Snapshot {
+                visible,
+                ..Snapshot::default()
+            };
+            model.identify(&snapshot).unwrap();
+            let found = match model.judge(&snapshot) {
+                Err(Stop::Wrong(guarantee, _)) => Some(guarantee),
+                _ => None,
+            };
+            assert_eq!(found, violated, "{offsets:?}");
+        }
+    }
 }

@@ -1,0 +1,67 @@
+//! Missing and corrupt segments in a swarm, and the scrub that finds them.
+
+use crate::{
+    disk::Damage,
+    plan::{Audit, Fault, Glob},
+    random::{Stream, Streams},
+    scenario::Scenario,
+};
+
+/// The segments of the topics that [`Audit::Compaction`] writes.
+const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
+
+/// Shortens the scrub's interval in some swarm scenarios, and harms one segment in some. Call it after the audits are drawn.
+///
+/// It draws from a stream of its own, so the other seeds run unchanged.
+#[must_use]
+pub fn with_bad_segments(mut scenario: Scenario, seed: u64) -> Scenario {
+    let stream = &mut Streams::new(seed).stream("segments");
+    if stream.one_in(4) {
+        scenario = with_scrub(scenario, stream);
+    }
+    let is_compacted =
+        |(audit, _)| matches!(audit, Audit::Compaction | Audit::CoordinatorCompaction);
+    let file = if scenario.brokers == 1 {
+        return scenario;
+    } else if scenario.plan.audits().any(is_compacted) && stream.one_in(2) {
+        Glob::new(COMPACTED_SEGMENTS)
+    } else if stream.one_in(6) {
+        Glob::new("t0-*/*.log")
+    } else {
+        return scenario;
+    };
+    let (node, at) = (
+        stream.index(scenario.brokers),
+        stream.within(5_000..=35_000),
+    );
+    if stream.one_in(3) {
+        let damage = *stream.pick(&[Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove]);
+        return with_scrub(scenario, stream).fault_at(at, Fault::Corrupt { node, damage, file });
+    }
+    let fault = Fault::Damage {
+        node,
+        damage: *stream.pick(&[
+            Damage::FlipBit,
+            Damage::Cut,
+            Damage::Remove,
+            Damage::Remove,
+            Damage::Remove,
+        ]),
+        file,
+        down_ms: stream.magnitude(1..=2_000),
+        clean: stream.one_in(2),
+    };
+    scenario.fault_at(at, fault)
+}
+
+fn with_scrub(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    scenario
+        .property(
+            "seedlog.scrub.interval.ms",
+            &stream.within(3_000..=15_000).to_string(),
+        )
+        .property(
+            "seedlog.scrub.bytes.per.second",
+            &stream.magnitude(200_000..=8_000_000).to_string(),
+        )
+}
