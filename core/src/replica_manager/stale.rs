@@ -49,11 +49,25 @@ impl ReplicaManager {
         delivery: &Delivery,
         removals: &BTreeMap<TopicIdPartition, Removals>,
     ) -> bool {
-        let partition = self.partitions.get(delivery.slot);
-        let leader = partition.and_then(|partition| removals.get(&key(partition)));
-        let Some(&leader) = leader.filter(|_| !env.io.planted.has(Planted::B156)) else {
+        let Some(key) = self.partitions.get(delivery.slot).map(key) else {
             return true;
         };
+        let Some(&leader) = removals
+            .get(&key)
+            .filter(|_| !env.io.planted.has(Planted::B156))
+        else {
+            return true;
+        };
+        let topic = env.cluster().image().topic_by_id(key.topic_id);
+        let Some(committed) = topic.and_then(|topic| topic.partition(key.partition)) else {
+            return false;
+        };
+        // This replica has every committed record, so the leader's offset dates from before an unclean election.
+        let is_electable =
+            committed.isr.contains(&self.node_id) || committed.elr.contains(&self.node_id);
+        if is_electable && delivery.sent.offset >= delivery.answer.high_watermark {
+            return true;
+        }
         let is_stored = env.cluster().image().supports(Capability::RemovalOffset);
         let freshness =
             self.partitions
@@ -79,16 +93,9 @@ impl ReplicaManager {
             partition.name().clone(),
             partition.log().end(),
         );
-        let topic = env.cluster().image().topic_by_id(key.topic_id);
-        let Some(committed) = topic.and_then(|topic| topic.partition(key.partition)) else {
-            return;
-        };
-        // A replica that can be elected keeps its records. It appends none, so the leader soon shrinks the ISR.
-        if committed.isr.contains(&self.node_id) || committed.elr.contains(&self.node_id) {
-            return;
-        }
         // An unfinished copy is restarted by every change of leader, and its predecessors would fill the disk.
-        let is_redundant = partition.log().removals().end > end && committed.isr.len() > 1;
+        let is_redundant =
+            partition.log().removals().end > end && partition.assignment().isr.len() > 1;
         let directory =
             self.remove_replica(env, slot, if is_redundant { "delete" } else { "stale" });
         if !is_redundant {

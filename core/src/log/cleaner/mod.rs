@@ -212,9 +212,14 @@ impl Log {
         if self.cleaner.checkpoint.exists() {
             self.known.clear();
             let progress = self.cleaner.checkpoint.progress();
-            if progress
-                .is_none_or(|progress| progress.first_dirty > self.end_after_truncation(offset))
-            {
+            let is_outdated = progress
+                .is_none_or(|progress| progress.first_dirty > self.end_after_truncation(offset));
+            // An empty log keeps the offset that it has just inherited for its first batches.
+            let lowers_removal_offset = self.start < self.end && offset < self.removals().end;
+            if lowers_removal_offset {
+                self.cleaner.checkpoint.limit_removal_offset(offset);
+            }
+            if is_outdated || lowers_removal_offset {
                 self.with_checkpoint(cx, |checkpoint, io| checkpoint.save(io, None));
             }
         }

@@ -264,6 +264,24 @@ fn removal_offset_is_exact_where_it_is_stored_and_an_upper_bound_elsewhere() {
 }
 
 #[test]
+fn truncation_lowers_the_removal_offset_durably() {
+    let mut host = half_cleaned();
+    host.log.enable_removal_offset();
+    clean(&mut host);
+    assert!(host.log.removals().end > 10);
+    host.with(|log, cx| log.truncate_to(cx, 10));
+    host.flush_all();
+    host.disk.crash(Keep::None);
+    assert_eq!(
+        Host::opened(host.disk, compacted(), fresh())
+            .log
+            .removals()
+            .end,
+        10
+    );
+}
+
+#[test]
 fn inherited_removal_offset_counts_once_it_survives_a_power_loss() {
     let mut host = opened(compacted());
     host.log.enable_removal_offset();
