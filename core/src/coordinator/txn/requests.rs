@@ -42,6 +42,11 @@ pub(super) fn transactional_id(request: &RequestBody) -> &str {
     }
 }
 
+/// Returns whether a partition leader checks a write of transactions v1, which no epoch bump fences after its marker.
+pub(super) fn is_verification(request: &RequestBody) -> bool {
+    matches!(request, RequestBody::AddPartitionsToTxn(request) if request.transactions.iter().any(|it| it.verify_only))
+}
+
 /// The caller stores any change to `txn`, even if the request is blocked.
 pub(super) fn apply(
     txn: &mut Transaction,

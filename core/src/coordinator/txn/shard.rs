@@ -129,6 +129,13 @@ impl TransactionShard {
             } else {
                 self.store(context, id, txn, effects);
             }
+        } else if result.is_ok()
+            && txn.state == State::Ongoing
+            && requests::is_verification(&call.request)
+        {
+            // A deposed coordinator would verify a transaction that its successor has ended, and the write would then hang.
+            // It cannot commit this record.
+            self.store(context, id, txn, effects);
         }
         let may_wait = context.now.instant < call.deadline
             && self.waiting.get(id).map_or(0, VecDeque::len) < WAITING_PER_ID_MAX;
