@@ -1,10 +1,11 @@
-//! Upgrades from the binary of the first release.
+//! Upgrades from the binary of an earlier release.
 
 use std::{
     env, fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     process::Command,
+    sync::LazyLock,
     time::Duration,
 };
 
@@ -27,7 +28,8 @@ pub(crate) const ALL: [(&str, Scenario); 3] = [
     ("bootstrap with mixed releases", mixed_bootstrap),
 ];
 
-const OLD_LEVELS: [i16; 3] = [1, 0, 0];
+/// The levels of the first release, which does not report them itself.
+const FIRST_LEVELS: [i16; 3] = [1, 0, 0];
 const NEW_LEVELS: [i16; 3] = [4, 1, 2];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,6 +48,19 @@ fn old_binary() -> PathBuf {
     env::var_os("SEEDLOG_OLD_BIN")
         .expect("SEEDLOG_OLD_BIN names the old release; `.ci/long upgrade` builds it")
         .into()
+}
+
+/// The levels at which the old release starts a cluster.
+static OLD_LEVELS: LazyLock<[i16; 3]> = LazyLock::new(|| {
+    let directory = paths::temp_dir();
+    let mut site = Site::new(directory.path(), None, "");
+    site.install(&old_binary());
+    let process = site.start();
+    levels(process.address()).max(FIRST_LEVELS)
+});
+
+fn is_first_release() -> bool {
+    *OLD_LEVELS == FIRST_LEVELS
 }
 
 /// Runs `seedlog cluster upgrade`; the error is its standard error.
@@ -69,7 +84,10 @@ fn restart(trio: &mut Trio, load: &Load, id: usize, binary: &Path) {
 }
 
 fn assert_not_finalized(address: SocketAddr) {
-    assert_eq!(levels(address), OLD_LEVELS);
+    assert_eq!(levels(address), *OLD_LEVELS);
+    if !is_first_release() {
+        return;
+    }
     let apis = features::api_versions(address).api_keys;
     assert!(
         apis.iter()
@@ -97,6 +115,22 @@ fn rolling_upgrade(setting: &Setting) -> String {
             assert_not_finalized(addresses[id - 1]);
         }
     });
+    run.round(
+        "outage, then rollback of each node and another upgrade",
+        |trio, load| {
+            // The old release must read whatever the new one writes before finalization, also during a recovery.
+            if !is_first_release() {
+                features::producer_id(addresses[0]);
+                features::commit(addresses[0], TOPIC, 5);
+            }
+            trio.kill(&[1, 2, 3]);
+            trio.start(&[1, 2, 3]);
+            trio.await_in_sync();
+            (1..=3).for_each(|id| restart(trio, load, id, &old));
+            assert!(is_first_release() || features::committed(addresses[0]) == Some(5));
+            (1..=3).for_each(|id| restart(trio, load, id, &new));
+        },
+    );
     run.round("rollback of one node, then kill -9", |trio, load| {
         restart(trio, load, 2, &old);
         trio.kill(&[2]);
@@ -163,7 +197,12 @@ fn old_controller(setting: &Setting) -> String {
         assert!(error.contains(reason), "{error}");
         assert_not_finalized(broker);
     };
-    assert_rejected("older release");
+    let [old_leader, old_voter] = if is_first_release() {
+        ["older release", "Controller 3 does not support"]
+    } else {
+        ["Local controller", "Controller 3 only supports"]
+    };
+    assert_rejected(old_leader);
     let _upgraded = [(0, first), (1, second)].map(|(index, process)| {
         assert!(process.stop().success());
         sites[index].install(&paths::binary());
@@ -172,7 +211,7 @@ fn old_controller(setting: &Setting) -> String {
     assert!(third.stop().success());
     assert_rejected("Controller 3 did not respond");
     let third = sites[2].start();
-    assert_rejected("Controller 3 does not support");
+    assert_rejected(old_voter);
     assert!(third.stop().success());
     sites[2].install(&paths::binary());
     let third = sites[2].start();
@@ -186,7 +225,8 @@ fn old_controller(setting: &Setting) -> String {
     let mut third = sites[2].launch();
     eventually("the old release to exit", || (!third.alive()).then_some(()));
     let log = fs::read_to_string(sites[2].log()).expect("a log");
-    assert!(log.contains("this release knows up to 1"), "{log}");
+    let message = format!("this release knows up to {}", OLD_LEVELS[0]);
+    assert!(log.contains(&message), "{log}");
     sites[2].install(&paths::binary());
     sites[2].start();
     "finalized only after the last voter was upgraded; the old release then exits".to_owned()
