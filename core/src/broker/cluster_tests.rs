@@ -26,7 +26,7 @@ pub(super) const REPLICA: ConnectionId = ConnectionId(2);
 
 pub(super) struct Seated {
     pub(super) broker: Option<Broker>,
-    disk: Disk,
+    pub(super) disk: Disk,
     pub(super) events: Vec<Event>,
     answers: VecDeque<Bytes>,
     /// Whom each connection reaches: the other node and its number for it.
@@ -395,7 +395,7 @@ impl Net {
         self.ask(at, 7, &request)
     }
 
-    fn describe(&mut self, at: usize, topic: &str) -> MetadataResponseData {
+    pub(super) fn describe(&mut self, at: usize, topic: &str) -> MetadataResponseData {
         let topic = MetadataRequestTopic {
             name: Some(KafkaString::from(topic.to_owned())),
             ..MetadataRequestTopic::default()
@@ -414,7 +414,7 @@ impl Net {
     }
 
     /// Produces through whoever leads, as a client does that asks until it is answered.
-    fn produce(&mut self, asked: usize, topic: &str, value: &str) -> i64 {
+    pub(super) fn produce(&mut self, asked: usize, topic: &str, value: &str) -> i64 {
         for _ in 0..200 {
             if let Some(leader) = self.leader(asked, topic)
                 && self.nodes[leader].broker.is_some()

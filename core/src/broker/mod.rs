@@ -328,6 +328,8 @@ mod producer_tests;
 #[cfg(test)]
 mod quorum_tests;
 #[cfg(test)]
+mod recover_tests;
+#[cfg(test)]
 mod recreated_tests;
 #[cfg(test)]
 mod replica_tests;

@@ -54,6 +54,14 @@ impl Broker {
                  or set log.dirs to an empty directory"
             ));
         }
+        // Partitions and checkpoints follow a durable identity. A directory that Kafka formatted is rejected later, unchanged.
+        let later_files = [
+            files::RECOVERY_POINT,
+            files::SYNCED_MARKS,
+            "bootstrap.checkpoint",
+        ];
+        let may_be_unsynced =
+            partition.is_none() && !later_files.iter().any(|name| found.has(name));
         let logs = self.replicas.logs();
         if let Err(message) = logs.load(found) {
             return self.fail(message);
@@ -61,6 +69,10 @@ impl Broker {
         let checkpoint =
             (logs.metadata_recovery_point() > 0).then(|| files::RECOVERY_POINT.to_owned());
         match meta {
+            Some(meta) if meta.node_id == self.config.node_id && may_be_unsynced => {
+                self.stage = Stage::Identifying;
+                logs.rewrite_identity(&mut self.storage);
+            }
             Some(meta) if meta.node_id == self.config.node_id => {
                 self.join(&meta, false, partition.or(checkpoint));
             }

@@ -34,7 +34,7 @@ pub(super) const CLIENT: ConnectionId = ConnectionId(1);
 pub(super) const CONTROLLER: ConnectionId = ConnectionId(2);
 
 /// Files by path; survives the broker.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Disk {
     pub(super) files: BTreeMap<String, Vec<u8>>,
     dirs: std::collections::BTreeSet<String>,

@@ -83,6 +83,15 @@ impl Cluster {
 
     /// Hands out the next call of the replica here.
     pub(super) fn poll_replica(&mut self) -> Option<ClusterEvent> {
+        // Applying the forced quorum's snapshot to open partitions would delete the topics that it lacks.
+        let is_superseded = |epoch| self.raft.is_superseded_offset(epoch);
+        if self.broker_epoch().is_some_and(is_superseded) {
+            return Some(ClusterEvent::Fatal(
+                "this broker is registered with a controller quorum that `seedlog recover --force-quorum` has replaced; \
+                 restart it to join the recovered cluster"
+                    .to_owned(),
+            ));
+        }
         let (to, id, (asked, api, version, body)) = loop {
             let (to, id, request) = self.raft.poll_send()?;
             // One that cannot be written counts as lost: its time runs out.

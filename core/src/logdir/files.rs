@@ -102,6 +102,20 @@ impl MetaProperties {
     }
 }
 
+/// The UUID version in the directory id of an admitted backup. Every other directory id has version 4.
+const RESTORED_VERSION: u8 = 8;
+
+/// Makes the id of a directory that an operator has admitted after a restore.
+pub(crate) const fn restored_directory_id(random: [u8; 16]) -> Uuid {
+    let mut id = Uuid::from_random(random);
+    id.0[6] = (RESTORED_VERSION << 4) | (id.0[6] & 0x0f);
+    id
+}
+
+pub(crate) const fn is_restored(directory: Uuid) -> bool {
+    directory.0[6] >> 4 == RESTORED_VERSION
+}
+
 /// Writes the clean-shutdown marker (KIP-966): the broker epoch binds it to one incarnation.
 #[must_use]
 pub fn encode_clean_shutdown(broker_epoch: i64) -> Bytes {

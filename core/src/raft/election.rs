@@ -170,6 +170,7 @@ impl Raft {
         }
         let mut leader = Leader::new(self.log.end(), cx.now.instant);
         leader.granting_voters = votes.granted();
+        self.membership.has_had_leader = true;
         self.enter(cx, Role::Leader(leader));
         self.maybe_begin(cx)
     }

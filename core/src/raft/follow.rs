@@ -167,7 +167,14 @@ impl Raft {
             self.membership.history_end = reply.high_watermark.unwrap_or(0).max(1);
         }
         self.following.has_fetched = true;
+        self.membership.has_had_leader = true;
         self.role_until = Some(self.timing.fetch_end(cx.now.instant));
+        let has_news =
+            !matches!(&reply.news, FetchNews::Records(parts) if parts.iter().all(Part::is_empty));
+        if has_news && self.needs_confirmation() {
+            self.ask_for_vote(cx, from, true);
+            return Ok(());
+        }
         if cx.planted.has(Planted::B29) {
             let end = self.log.end();
             let committed = reply.high_watermark.map(|known| known.min(end));

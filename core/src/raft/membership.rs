@@ -6,6 +6,7 @@
 use crate::{
     ids::{NodeId, Offset},
     planted::Planted,
+    protocol::ErrorCode,
     time::Instant,
 };
 
@@ -42,6 +43,10 @@ pub(super) struct Membership {
     /// The leader's high watermark when this replica began to fetch into an empty log. A voter set below it that lists this
     /// replica proves that the replica lost its log.
     pub(super) history_end: Offset,
+    /// Whether a leader has confirmed that this replica, whose log is empty, is not a voter.
+    is_confirmed_new: bool,
+    /// Whether this replica has led, or heard from a leader, since its start.
+    pub(super) has_had_leader: bool,
     /// Whether the voter set may have changed since the host last looked.
     pub(super) has_changed: bool,
 }
@@ -155,8 +160,9 @@ impl Raft {
     /// Returns whether this replica may stand for election. A removed voter may until its removal is committed, because it could
     /// be the only replica with a log that can win. Its own vote and log do not count.
     pub(super) fn is_voter(&self) -> bool {
-        self.voters.contains(self.local.key)
-            || self.membership.removed_at >= Some(self.high_watermark)
+        let is_listed = self.voters.contains(self.local.key)
+            || self.membership.removed_at >= Some(self.high_watermark);
+        is_listed && !self.is_superseded()
     }
 
     /// Adapts the role after this replica has entered or left the voter set.
@@ -190,14 +196,38 @@ impl Raft {
         }
     }
 
+    /// Returns whether the leader must confirm that this replica is no voter before it stores anything. The voter set that
+    /// lists it may lie beyond the first fetch, and after a restart a partial log would pass for a complete one.
+    pub(super) fn needs_confirmation(&self) -> bool {
+        self.is_empty() && !self.ballot.latest().is_founder && !self.membership.is_confirmed_new
+    }
+
+    /// Takes the leader's response to a pre-vote, whose error code says whether its voter set lists this replica.
+    pub(super) fn on_confirmation(
+        &mut self,
+        cx: &RaftContext<'_>,
+        leader: NodeId,
+        error: ErrorCode,
+    ) -> Result<(), Refusal> {
+        match error {
+            ErrorCode::None => return Err(self.emptied()),
+            ErrorCode::InconsistentVoterSet => self.membership.is_confirmed_new = true,
+            _ => self.retry_later(cx, leader),
+        }
+        Ok(())
+    }
+
+    const fn emptied(&self) -> Refusal {
+        Refusal::Emptied {
+            node: self.local.key.id,
+            directory: self.local.key.directory,
+        }
+    }
+
     /// Rejects a fetched voter set at `offset` which shows that this replica was a voter before its log was emptied.
     pub(super) fn check_voters(&self, voters: &VoterSet, offset: Offset) -> Result<(), Refusal> {
-        let local = self.local.key;
-        if offset < self.membership.history_end && voters.contains(local) {
-            return Err(Refusal::Emptied {
-                node: local.id,
-                directory: local.directory,
-            });
+        if offset < self.membership.history_end && voters.contains(self.local.key) {
+            return Err(self.emptied());
         }
         Ok(())
     }

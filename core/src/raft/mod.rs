@@ -73,6 +73,7 @@ mod encoding;
 mod entry;
 mod event;
 mod follow;
+mod forced;
 mod founding;
 mod install;
 mod leader;
@@ -90,6 +91,7 @@ mod snapshot;
 mod snapshots;
 mod stall;
 mod startup;
+mod stored;
 mod succession;
 mod suspicion;
 mod synced_mark;
@@ -132,6 +134,7 @@ pub use messages::{
 };
 pub use probe::RaftProbe;
 pub use snapshot::SnapshotId;
+pub(crate) use stored::StoredLog;
 pub(crate) use suspicion::Suspicion;
 pub use voters::{Endpoint, ReplicaKey, Voter, VoterSet};
 

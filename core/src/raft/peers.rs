@@ -32,6 +32,8 @@ impl Raft {
             Some(ErrorCode::BrokerNotAvailable)
         } else if is_stranger {
             Some(ErrorCode::InconsistentClusterId)
+        } else if self.opens_epoch_gap(&request) {
+            Some(ErrorCode::UnknownLeaderEpoch)
         } else {
             None
         };

@@ -82,7 +82,7 @@ impl Raft {
             return self.replay_from(cx, id.end_offset);
         }
         let is_own = snapshot.voters.len() == 1 && snapshot.voters.contains(self.local.key);
-        if is_own {
+        if is_own && !self.is_forced_snapshot(id) {
             // Nobody else could have sent it: the log held all of it once.
             return Err(Refusal::LogShort {
                 log_end: self.log.end(),

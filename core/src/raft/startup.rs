@@ -346,12 +346,19 @@ impl Raft {
             return Ok(());
         }
         self.has_voters |= self.committed_voters.is_some();
-        let state = loading.state;
+        let (state, log_epoch) = (loading.state, loading.epoch);
+        let forced = state.and_then(|state| self.forced_epoch(state.epoch));
+        let state = forced.map_or(state, |epoch| {
+            Some(ElectionState {
+                epoch,
+                ..ElectionState::default()
+            })
+        });
         let is_empty = self.uncommitted.is_empty() && self.committed_voters.is_none();
         if is_empty {
             self.check_may_be_empty()?;
         } else {
-            self.check_state(state, loading.epoch)?;
+            self.check_state(state, log_epoch)?;
         }
         self.check_identity(state.and_then(|state| state.voted))?;
         self.begin(cx, state.unwrap_or_default())

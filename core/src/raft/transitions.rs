@@ -196,6 +196,9 @@ impl Raft {
                 self.elections_lost = self.elections_lost.saturating_add(1);
                 self.become_prospective(cx)
             }
+            Role::Prospective { votes, .. } if votes.are_enough_of(&self.voters) => {
+                self.stand_for_election(cx)
+            }
             Role::Prospective { leader, .. } => {
                 let role = match leader {
                     Some(leader) => Role::Follower { leader: *leader },

@@ -143,7 +143,7 @@ impl Raft {
         let is_entitled = (self.has_voters && own.end >= self.membership.history_end)
             || is_founding
             || self.ballot.latest().is_founder;
-        is_up_to_date && is_entitled
+        is_up_to_date && is_entitled && !self.is_superseded()
     }
 
     /// Returns whether a candidate would get the vote. A follower that hears its leader says no, so that nobody is disturbed
@@ -194,6 +194,9 @@ impl Raft {
         error: ErrorCode,
         granted: bool,
     ) -> Result<(), Refusal> {
+        if self.is_led() && self.needs_confirmation() {
+            return self.on_confirmation(cx, from, error);
+        }
         if !self.is_voter() {
             self.retry_later(cx, from);
             return Ok(());
@@ -232,7 +235,7 @@ impl Raft {
         }
         let is_won = votes.are_enough_of(&self.voters);
         match &self.role {
-            Role::Prospective { .. } if is_won => self.stand_for_election(cx),
+            Role::Prospective { .. } if is_won => self.on_pre_vote_won(cx),
             Role::Candidate { .. } => self.maybe_lead(cx),
             Role::Prospective { .. }
             | Role::Unattached { .. }

@@ -151,7 +151,7 @@ impl ReplicaManager {
         let config = cluster.topic_config(name.topic.as_str());
         let new = NewPartition {
             settings: Arc::new(TopicSettings::from(&config)),
-            name,
+            name: name.clone(),
             topic_id,
             root: self.logs.root().clone(),
             vouched: !needs_recovery,
@@ -169,7 +169,15 @@ impl ReplicaManager {
         });
         self.note_flush_policy(env, slot);
         self.repairs.review(slot);
-        if !is_assigned {
+        if !is_assigned && cluster.raft().was_forced() {
+            // Metadata that the forced quorum lost may have moved the partition here.
+            let folder = self.remove_replica(env, slot, "stray");
+            env.emit(Event::FolderPutAside {
+                partition: name,
+                folder,
+                topic_id: Some(topic_id),
+            });
+        } else if !is_assigned {
             self.remove_replica(env, slot, "delete");
         } else if needs_recovery || is_missing {
             self.logs.open_later(slot);

@@ -19,6 +19,7 @@ use crate::{
     },
     event::{Event, OfflineReason},
     ids::{Epoch, Uuid},
+    logdir::files::is_restored,
     planted::Planted,
     protocol::balancing::tagged,
     protocol::messages::{
@@ -175,6 +176,9 @@ impl ReplicaManager {
         let reason = match self.partitions.get(slot)?.state() {
             PartitionState::Offline(reason) => reason,
             _ if has_leader => return None,
+            _ if !is_reported && committed.replicas.len() == 1 => {
+                return self.next_restore_step(env, slot, committed);
+            }
             _ if !is_reported => return self.next_log_step(env, slot, committed),
             PartitionState::Closed => return Some(Step::Open),
             PartitionState::Open => return Some(Step::Report(cluster.directory(), None)),
@@ -203,9 +207,8 @@ impl ReplicaManager {
         slot: SlotId,
         committed: &PartitionImage,
     ) -> Option<Step> {
-        // A sole replica or an ELR member is elected without a report, so its log need not open.
-        if committed.replicas.len() == 1
-            || committed.elr.contains(&self.node_id)
+        // An ELR member is elected without a report, so its log need not open.
+        if committed.elr.contains(&self.node_id)
             || !env.cluster().image().supports(Capability::LogComparison)
         {
             return None;
@@ -224,6 +227,26 @@ impl ReplicaManager {
         report.is_durable &= !unflushed.contains(partition.topic_id());
         self.repairs.reported_logs.insert(slot);
         Some(Step::Report(env.cluster().directory(), Some(report)))
+    }
+
+    /// A sole replica is elected without a report, unless it was restored under a new directory id. The operator has accepted
+    /// that it lacks the latest records, but not that it is empty.
+    fn next_restore_step(
+        &self,
+        env: &Env<'_>,
+        slot: SlotId,
+        committed: &PartitionImage,
+    ) -> Option<Step> {
+        let own = env.cluster().directory();
+        if !is_restored(own) || committed.directories == [own] {
+            return None;
+        }
+        let partition = self.partitions.get(slot)?;
+        match partition.state() {
+            PartitionState::Closed => Some(Step::Open),
+            PartitionState::Open if partition.log().end() > 0 => Some(Step::Report(own, None)),
+            _ => None,
+        }
     }
 
     fn set_aside(&mut self, env: &mut Env<'_>, slot: SlotId) {

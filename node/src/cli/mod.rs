@@ -75,12 +75,14 @@ enum Command {
   seedlog consume -t orders,refunds --group billing --from-beginning --print-topic
   seedlog consume -t orders -p 0 --offset 42 -n 1 --print-key --print-headers --print-timestamp")]
     Consume(consume::ConsumeArgs),
-    /// Recover a partition whose last replica is corrupt or missing
+    /// Recover a corrupt last replica, a lost controller quorum, or a node restored from a backup
     ///
-    /// Run this on the replica's host. It reads the log and states which offsets recovery would lose. It changes nothing without
-    /// --accept-data-loss. While a partition has a leader, its other replicas repair themselves and need no command.
-    #[command(after_help = "Example:
-  seedlog recover --log-dir /var/lib/seedlog -t orders -p 0")]
+    /// Run this on the node's host. It reads the log directory and states what recovery would lose. If that is anything, it changes
+    /// nothing without --accept-data-loss. While a partition has a leader, its other replicas repair themselves and need no command.
+    #[command(after_help = "Examples:
+  seedlog recover --log-dir /var/lib/seedlog -t orders -p 0
+  seedlog recover --log-dir /var/lib/seedlog --force-quorum
+  seedlog recover --log-dir /var/lib/seedlog --restored")]
     Recover(recover::RecoverArgs),
 }
 

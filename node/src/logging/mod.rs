@@ -139,7 +139,7 @@ pub fn log(event: &Event) {
             let topic_id = topic_id.map(tracing::field::display);
             tracing::warn!(
                 %partition, %folder, topic_id,
-                "renamed the stray directory of a deleted topic; remove it if its data is not needed"
+                "renamed the stray directory of a deleted topic or replica; remove it if its data is not needed"
             );
         }
         Event::SegmentRolled { partition, base } => {

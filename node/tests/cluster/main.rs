@@ -17,6 +17,7 @@ mod lone_survivor;
 mod observe;
 mod outages;
 mod quorum;
+mod recovery;
 mod scenarios;
 mod security;
 mod stalled_disk;

@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 29] = [
+pub(crate) const ALL: [(&str, Scenario); 34] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -87,6 +87,20 @@ pub(crate) const ALL: [(&str, Scenario); 29] = [
         crate::quorum::with_bootstrap_servers,
     ),
     ("quorum of one controller", crate::quorum::lone_controller),
+    (
+        "recover from two lost disks",
+        crate::recovery::two_disks_lost,
+    ),
+    (
+        "recover and old disks return",
+        crate::recovery::old_disks_return,
+    ),
+    ("recover a restored node", crate::recovery::node_restored),
+    (
+        "recover a restored cluster",
+        crate::recovery::cluster_restored,
+    ),
+    ("recover the only node", crate::recovery::only_node_restored),
     (
         "java clients lose leader and coordinator",
         java::leader_and_coordinator_killed,

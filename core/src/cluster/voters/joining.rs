@@ -164,6 +164,14 @@ impl Cluster {
                  controllers in controller.quorum.bootstrap.servers".to_owned(),
             );
         }
+        let roster = self.image().voters().iter().map(|entry| entry.node_id);
+        let absent: Vec<_> = roster.filter(|id| voters.get(*id).is_none()).collect();
+        for id in absent {
+            self.warn(format!(
+                "controller {id} is out of the voter set until it returns; if it is gone for good, remove it with \
+                 `kafka-metadata-quorum remove-controller` and any directory id"
+            ));
+        }
         for voter in voters.iter() {
             if let Some((dialled, advertised)) = self
                 .addresses

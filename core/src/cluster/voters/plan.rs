@@ -184,6 +184,8 @@ impl Cluster {
                 return Err((ErrorCode::DuplicateVoter, message));
             }
             (VoterRequest::Remove(_), Some(old)) if old.is(key) => Step::Remove,
+            // DescribeQuorum does not show the directory id of a node that was lost between the two steps of a replacement.
+            (VoterRequest::Remove(_), None) if self.is_on_roster(id) => Step::Remove,
             (VoterRequest::Update(_), Some(old)) if old == voter => return Ok(None),
             (VoterRequest::Update(_), Some(old)) if old.is(key) => Step::UpdateEndpoints,
             (VoterRequest::Update(_), Some(_)) if self.has_replaced_disk(now, voter) => {

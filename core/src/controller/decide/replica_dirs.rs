@@ -19,6 +19,7 @@ use crate::{
         records::{PartitionChangeV1, Record},
     },
     ids::{NodeId, Uuid},
+    logdir::files::is_restored,
     planted::Planted,
     protocol::messages::{
         AssignReplicasToDirsRequestData, AssignReplicasToDirsResponseData,
@@ -92,6 +93,7 @@ impl Report<'_> {
             .partition(index)
             .ok_or(ErrorCode::UnknownTopicOrPartition)?
             .clone();
+        let is_only_replica = partition.replicas == [broker.id];
         let position = partition.replicas.iter().position(|id| *id == broker.id);
         let assigned = position
             .and_then(|at| partition.directories.get_mut(at))
@@ -108,7 +110,9 @@ impl Report<'_> {
                 .map_or(LOST_DIRECTORY, offline_marker);
         } else if !is_offline && !broker.log_dirs.contains(&directory) {
             return Err(ErrorCode::LogDirNotFound);
-        } else if *assigned == offline_marker(directory) {
+        } else if *assigned == offline_marker(directory)
+            || is_only_replica && is_restored(directory) && *assigned != directory
+        {
             *assigned = directory;
         } else {
             // In particular, an empty replica on a replaced disk must not become electable.

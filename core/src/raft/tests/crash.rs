@@ -1,8 +1,15 @@
 //! Crashes, power losses and failing storage at every operation of bootstrap, appends, snapshots and restarts.
 
-use crate::{raft::RaftConfig, storage::FaultKind};
+use crate::{
+    raft::{RaftConfig, StoredLog},
+    storage::{AtomicFile, Completion, FaultKind, Owner, StorageOp, StorageQueue},
+    time::{Instant, Now, Timestamp},
+};
 
-use super::host::{Host, World, config};
+use super::{
+    disk::Promise,
+    host::{Host, World, config},
+};
 
 /// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -192,4 +199,67 @@ fn leader_that_counts_what_is_only_written_loses_a_committed_record() {
 fn leader_that_does_not_wait_for_its_vote_leaves_a_log_ahead_of_it() {
     let shown = hunt(crate::planted::Planted::B34).expect("the bug shows");
     assert!(shown.contains("older copy of the disk"), "{shown}");
+}
+
+#[test]
+fn first_vote_that_was_not_fsynced_is_never_taken_for_corruption() {
+    for failing in 1..30 {
+        for ops in 0..50 {
+            let mut world = World::new(12);
+            let (host, _) = live(&mut world, small(), failing, Some(FaultKind::Io));
+            end(&mut world, host, End::Kill);
+            let (host, _) = live(&mut world, small(), ops, None);
+            end(&mut world, host, End::Power);
+            recovers(&mut world, &small());
+        }
+    }
+}
+
+/// Writes the snapshot of a forced quorum, as `seedlog recover` does.
+fn force(world: &mut World) {
+    let now = Now {
+        instant: Instant::ORIGIN,
+        wall: Timestamp::from_millis(0),
+    };
+    let mut scratch = world.disk.clone();
+    let mut perform = |op| scratch.run(op, Promise::default());
+    let log = StoredLog::read(now, &mut perform).unwrap();
+    let voter = log.voters.iter().next().unwrap().clone();
+    let (path, content) = log
+        .forced_snapshot(voter, log.records.clone(), now.wall)
+        .unwrap();
+    let mut storage = StorageQueue::default();
+    let mut file = AtomicFile::start(&mut storage, Owner(1), path, content);
+    while let Some(StorageOp { id, op }) = storage.pop() {
+        let promise = world.disk.promise(&op);
+        let result = world.disk.run(op, promise);
+        if file.awaits(id) {
+            file.on_completion(&mut storage, Completion { id, result })
+                .unwrap();
+        }
+    }
+}
+
+#[test]
+fn forced_quorum_survives_a_crash_at_any_operation_of_its_start_and_can_be_forced_again() {
+    for (seed, crash) in (0..9).zip(ENDS.into_iter().cycle()) {
+        for ops in 0.. {
+            let mut world = World::new(seed);
+            let (host, _) = live(&mut world, small(), 150, None);
+            end(&mut world, host, End::Kill);
+            force(&mut world);
+            let (host, is_early) = live(&mut world, small(), ops, None);
+            assert_eq!(host.fatal, None);
+            let has_led = host.raft.is_leader();
+            assert!(!has_led || host.raft.epoch().0 > 1 << 21);
+            end(&mut world, host, crash);
+            if ops % 2 == 1 {
+                force(&mut world);
+            }
+            recovers(&mut world, &small());
+            if has_led || !is_early {
+                break;
+            }
+        }
+    }
 }

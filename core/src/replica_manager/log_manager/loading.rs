@@ -80,6 +80,13 @@ impl LogManager {
     pub(crate) fn write_cluster_id(&mut self, storage: &mut StorageQueue, cluster_id: String) {
         if let Some(meta) = &mut self.found.meta {
             meta.cluster_id = Some(cluster_id);
+        }
+        self.rewrite_identity(storage);
+    }
+
+    /// Replaces `meta.properties`. After a failed fsync the file is readable, but no later fsync would write it.
+    pub(crate) fn rewrite_identity(&mut self, storage: &mut StorageQueue) {
+        if let Some(meta) = &self.found.meta {
             self.checkpoints
                 .write(storage, CheckpointKind::MetaProperties, meta.encode());
         }

@@ -1,4 +1,5 @@
-//! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again.
+//! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again. [`node`] has the
+//! operations on a whole node.
 //!
 //! The command changes no segment. It lowers the flushed offset to the end of the valid records, which lets the broker's own
 //! recovery truncate there and nowhere earlier.
@@ -24,7 +25,10 @@ use self::scan::Scan;
 use super::output::{complain, print};
 use crate::files::DirLock;
 
+mod node;
 mod scan;
+
+const NOT_A_LOG_DIR: &str = "not a log directory: it has no meta.properties";
 
 /// Options of `seedlog recover`.
 #[derive(Debug, clap::Args)]
@@ -33,18 +37,38 @@ pub(super) struct RecoverArgs {
     #[arg(long, value_name = "DIR")]
     log_dir: PathBuf,
     /// The topic
-    #[arg(short, long)]
-    topic: String,
+    #[arg(
+        short,
+        long,
+        required_unless_present = "whole_node",
+        conflicts_with = "whole_node"
+    )]
+    topic: Option<String>,
     /// The partition
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
-    partition: i32,
+    #[arg(required_unless_present = "whole_node", conflicts_with = "whole_node")]
+    partition: Option<i32>,
+    /// Make this node the only voter of the controller quorum, after a majority of the voters lost their disks
+    #[arg(long, group = "whole_node")]
+    force_quorum: bool,
+    /// With --force-quorum: all other nodes that still have their disks [default: the brokers that are not controllers]
+    #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
+    #[arg(conflicts_with_all = ["restored", "topic", "partition"])]
+    survivors: Option<Vec<i32>>,
+    /// Admit a log directory that was restored from a backup or a disk snapshot
+    #[arg(long, group = "whole_node")]
+    restored: bool,
     /// Apply the recovery; the broker must be stopped
     #[arg(long)]
     accept_data_loss: bool,
 }
 
 pub(super) fn run(args: &RecoverArgs) -> ExitCode {
-    match recover(args) {
+    let recovered = match args.topic.as_deref().zip(args.partition) {
+        Some((topic, partition)) => recover(args, topic, partition),
+        None => node::recover(args),
+    };
+    match recovered {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             complain(error);
@@ -53,38 +77,33 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
     }
 }
 
-fn check(args: &RecoverArgs) -> io::Result<()> {
-    let root = &args.log_dir;
-    if args.topic == "__cluster_metadata" {
+fn check(root: &Path, topic: &str) -> io::Result<()> {
+    if topic == "__cluster_metadata" {
         return Err(io::Error::other(
             "the metadata log cannot be truncated: a voter must not forget committed records",
         ));
     }
-    if invalid_topic_name(&args.topic).is_some() {
+    if invalid_topic_name(topic).is_some() {
         return Err(io::Error::other(format!(
-            "`{}` is not a valid topic name",
-            args.topic
+            "`{topic}` is not a valid topic name"
         )));
     }
     if read(&root.join(files::META_PROPERTIES))?.is_none() {
-        return Err(failure(
-            root,
-            "not a log directory: it has no meta.properties",
-        ));
+        return Err(failure(root, NOT_A_LOG_DIR));
     }
     Ok(())
 }
 
-fn recover(args: &RecoverArgs) -> io::Result<()> {
+fn recover(args: &RecoverArgs, topic: &str, partition: i32) -> io::Result<()> {
     let root = &args.log_dir;
-    check(args)?;
+    check(root, topic)?;
     let lock = args
         .accept_data_loss
         .then(|| DirLock::take(root, &mut Vec::new()));
     let _lock = lock.transpose().map_err(io::Error::other)?;
     let name = TopicPartition {
-        topic: TopicName::new(&args.topic),
-        partition: args.partition,
+        topic: TopicName::new(topic),
+        partition,
     };
     let dir = root.join(name.to_string());
     let topic_id = read(&dir.join(partition_metadata::FILE_NAME))?
@@ -118,12 +137,7 @@ fn recover(args: &RecoverArgs) -> io::Result<()> {
             backup.display()
         ))?;
     }
-    let marker = root.join(files::CLEAN_SHUTDOWN);
-    if marker.exists() {
-        fs::remove_file(&marker)
-            .and_then(|()| sync(root))
-            .map_err(|error| failure(&marker, error))?;
-    }
+    remove(root, files::CLEAN_SHUTDOWN)?;
     advance_log_start(root, log_starts, &name, scan.start)?;
     // Records below the log start need not be readable.
     let keep = if scan.end > scan.start { scan.end } else { 0 };
@@ -230,9 +244,18 @@ fn replace(root: &Path, name: &str, content: &[u8]) -> io::Result<()> {
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
-        sync(root)
+        sync(path.parent().unwrap_or(root))
     };
     write().map_err(|error| failure(&path, error))
+}
+
+fn remove(root: &Path, name: &str) -> io::Result<()> {
+    let path = root.join(name);
+    match fs::remove_file(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => sync(path.parent().unwrap_or(root)),
+    }
+    .map_err(|error| failure(&path, error))
 }
 
 fn sync(path: &Path) -> io::Result<()> {

@@ -110,7 +110,12 @@ fn attempt(
 
 const MOVE_AWAY: &str = "move this file out of the directory and try again";
 
-fn perform(root: &Path, files: &mut BTreeMap<FileId, PathBuf>, op: FileOp) -> io::Result<OpResult> {
+/// Performs an operation that reads, and drops any other.
+pub(super) fn perform(
+    root: &Path,
+    files: &mut BTreeMap<FileId, PathBuf>,
+    op: FileOp,
+) -> io::Result<OpResult> {
     Ok(match op {
         FileOp::List { dir } => {
             let mut entries = Vec::new();

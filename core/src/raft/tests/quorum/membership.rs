@@ -122,6 +122,32 @@ fn added_voter_that_lost_its_log_but_kept_its_directory_id_stops_at_every_start(
 }
 
 #[test]
+fn voter_added_beyond_the_first_fetch_that_lost_its_log_stops_at_every_start() {
+    // A fetch ends with a segment.
+    let mut quorum = Quorum::new(4, 2, 1)
+        .with(|config| config.segment_bytes = 400)
+        .found();
+    let leader = settle(&mut quorum);
+    for _ in 0..20 {
+        assert!(quorum.append(leader));
+        quorum.run(50);
+    }
+    change(&mut quorum, leader, &[1, 2, 3]);
+    settle(&mut quorum);
+    quorum.at(3).disk = Disk::default();
+    for start in 0..3 {
+        quorum.end(3, End::Kill);
+        quorum.start(3);
+        quorum.run(5_000);
+        let fatal = quorum.live(3).fatal.clone().unwrap_or_default();
+        assert!(
+            fatal.contains("must not vote again"),
+            "start {start}: {fatal:?}"
+        );
+    }
+}
+
+#[test]
 fn removed_voter_or_observer_in_the_epoch_of_an_abandoned_election_follows_again() {
     for was_voter in [true, false] {
         let (mut quorum, leader) = settled(5, 3, 1);
