@@ -4,6 +4,7 @@
 //! `SEEDLOG_FIXTURE=$PWD/node/tests/broker/formats/level-N.tar.gz cargo test --test broker formats::this_build`.
 
 mod level_3;
+mod level_4;
 
 use std::{
     env, fs,
@@ -68,11 +69,15 @@ fn this_build_opens_what_it_wrote() {
                 level_3::SETTINGS
             ),
         );
-        let process = if brokers == 1 {
+        let mut process = if brokers == 1 {
             site.start()
         } else {
             dev(&dir, brokers)
         };
+        level_4::populate(process.address(), brokers);
+        if brokers == 1 {
+            process = level_4::force_quorum(&site, process);
+        }
         level_3::populate(process.address(), brokers);
         populate(process.address(), brokers);
         fs::write(dir.join("expected.txt"), observe(process.address())).unwrap();
@@ -303,6 +308,9 @@ fn verify(root: &Path, level: u16) {
                 produce(address, partition, &Batch::of(&[vec![1]], TIME)),
                 end
             );
+        }
+        if level >= 4 {
+            level_4::verify(address, &dir, brokers);
         }
         if level >= 3 {
             level_3::verify(process, &dir, brokers);
