@@ -153,6 +153,25 @@ fn any_survivor_can_be_forced_and_the_empty_disks_rejoin() {
 }
 
 #[test]
+fn forced_quorum_waits_for_the_logs_of_all_survivors_whatever_its_isr_says() {
+    let mut net = cluster();
+    net.run(1_000, |_| false);
+    let backups = [0, 1].map(|at| net.nodes[at].disk.clone());
+    assert_eq!(net.produce(0, "orders", "two"), 1);
+    net.run(1_000, |_| false);
+    outage(&mut net);
+    for (node, backup) in net.nodes.iter_mut().zip(backups) {
+        node.disk = backup;
+    }
+    force(&mut net, 0, Some(&[NodeId(2), NodeId(3)]));
+    start(&mut net, &[0, 1]);
+    net.run(20_000, |_| false);
+    assert_eq!(net.leader(0, "orders"), None);
+    start(&mut net, &[2]);
+    assert_whole(&mut net, 2);
+}
+
+#[test]
 fn report_names_the_partitions_that_lose_records() {
     let mut net = cluster();
     create_on(&mut net, "single", 0);

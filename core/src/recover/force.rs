@@ -23,6 +23,14 @@ use crate::{
 const PARTITION_EPOCH_SKIP: i32 = 1_000_000;
 const PRODUCER_ID_SKIP: i64 = 1 << 32;
 
+/// The nodes whose disks are not intact.
+#[derive(Debug)]
+pub(super) struct Disks {
+    pub(super) lost: BTreeSet<NodeId>,
+    /// A survivor that is known to lack its latest records.
+    pub(super) restored: Option<NodeId>,
+}
+
 /// The partitions that may lose records.
 #[derive(Debug, Default)]
 struct Losses {
@@ -39,24 +47,44 @@ impl StoppedNode {
     /// If a survivor is not a node of the cluster.
     pub fn force_quorum(&self, survivors: Option<&[NodeId]>) -> Result<Plan, RecoverError> {
         let (node, lost) = (self.meta.node_id, self.lost_nodes(survivors)?);
+        let report = vec![
+            self.describe_log(),
+            format!("Node {node} becomes the only voter. Nodes whose disks count as lost: {}.", join(&lost)),
+            "Recovery loses every later change of topics, configs, users and ACLs. If another survivor's metadata log ends \
+             in a later epoch, or later in this one, recover that node instead. Never force two nodes.".to_owned(),
+        ];
+        self.force(
+            &Disks {
+                lost,
+                restored: None,
+            },
+            report,
+        )
+    }
+
+    /// Plans the forced snapshot, and adds the state of the partitions to `report`.
+    pub(super) fn force(
+        &self,
+        disks: &Disks,
+        mut report: Vec<String>,
+    ) -> Result<Plan, RecoverError> {
         let mut losses = Losses::default();
-        let records = self.forced_records(&lost, &mut losses)?;
+        let records = self.forced_records(disks, &mut losses)?;
         let (path, content) = self
             .log
             .forced_snapshot(self.voter(), records, self.now.wall)
             .map_err(RecoverError)?;
+        report.push(format!(
+            "Partitions with a surviving in-sync replica, which keep its records: {}.",
+            losses.in_sync
+        ));
         let mut plan = Plan {
-            report: vec![
-                self.describe_log(),
-                format!("Node {node} becomes the only voter. Nodes whose disks count as lost: {}.", join(&lost)),
-                "Recovery loses every later change of topics, configs, users and ACLs. If another survivor's metadata log ends \
-                 in a later epoch, or later in this one, recover that node instead. Never force two nodes.".to_owned(),
-                format!("Partitions with a surviving in-sync replica, which keep its records: {}.", losses.in_sync),
-            ],
+            report,
             loses_data: true,
             changes: vec![FileChange::Replace(path, content)],
             next_step: format!(
-                "Start node {node} as a controller, then the other nodes. Controllers become voters again when they have caught up."
+                "Start node {} as a controller, then the other nodes. Controllers become voters again when they have caught up.",
+                self.meta.node_id
             ),
         };
         plan.list(
@@ -114,7 +142,7 @@ impl StoppedNode {
 
     fn forced_records(
         &self,
-        lost: &BTreeSet<NodeId>,
+        disks: &Disks,
         losses: &mut Losses,
     ) -> Result<Vec<Bytes>, RecoverError> {
         let mut image = MetadataImage::new();
@@ -123,7 +151,7 @@ impl StoppedNode {
                 Record::RegisterBroker(broker) => {
                     (broker.fenced, broker.in_controlled_shutdown) = (true, false);
                 }
-                Record::Partition(partition) => self.reset_partition(partition, lost, losses)?,
+                Record::Partition(partition) => self.reset_partition(partition, disks, losses)?,
                 _ => {}
             }
             replay(&mut image, &record)?;
@@ -148,11 +176,11 @@ impl StoppedNode {
         encoded.map_err(|error| RecoverError(error.to_string()))
     }
 
-    /// Leaves the partition without a leader, and its best surviving replicas as the last known ELR.
+    /// Leaves the partition without a leader, and all surviving replicas as the last known ELR: the ISR may be outdated.
     fn reset_partition(
         &self,
         partition: &mut PartitionV1,
-        lost: &BTreeSet<NodeId>,
+        disks: &Disks,
         losses: &mut Losses,
     ) -> Result<(), RecoverError> {
         let topic = self.image.topic_by_id(partition.topic_id);
@@ -166,42 +194,34 @@ impl StoppedNode {
             sets.iter().any(|set| set.contains(id))
         };
         let replicas = partition.replicas.iter().zip(&partition.directories);
-        let surviving: Vec<NodeId> = replicas
+        let mut candidates: Vec<NodeId> = replicas
             .filter(|(id, directory)| {
                 let is_online = self
                     .image
                     .broker(**id)
                     .is_some_and(|it| it.is_online(**directory));
-                !lost.contains(id) && (is_online || **directory == self.meta.directory_id)
+                !disks.lost.contains(id) && (is_online || **directory == self.meta.directory_id)
             })
             .map(|(id, _)| *id)
             .collect();
-        let mut candidates: Vec<NodeId> = surviving.iter().copied().filter(was_in_sync).collect();
-        if !candidates.is_empty() {
+        let note = |list: &mut PartitionList| list.entry(topic.clone()).or_default().push(index);
+        if candidates.is_empty() {
+            note(&mut losses.without_replica);
+            candidates.extend(partition.replicas.iter().copied().filter(was_in_sync));
+        } else if candidates.iter().any(was_in_sync) {
             losses.in_sync += 1;
-        } else if surviving.is_empty() {
-            losses
-                .without_replica
-                .entry(topic.clone())
-                .or_default()
-                .push(index);
-            candidates = partition
-                .replicas
-                .iter()
-                .copied()
-                .filter(was_in_sync)
-                .collect();
         } else {
-            losses
-                .out_of_sync
-                .entry(topic.clone())
-                .or_default()
-                .push(index);
-            candidates = surviving;
+            note(&mut losses.out_of_sync);
         }
         if !self.image.supports(Capability::LogComparison) {
             // The controller cannot compare logs, and elects the only member.
-            candidates.sort_by_key(|id| *id != partition.leader);
+            candidates.sort_by_key(|id| {
+                (
+                    disks.restored == Some(*id),
+                    !was_in_sync(id),
+                    *id != partition.leader,
+                )
+            });
             candidates.truncate(1);
         }
         let skip = |epoch: i32| {

@@ -3,7 +3,9 @@
 //! Such a disk has forgotten votes and acknowledged records, and nothing on it shows that. With a new directory id the node
 //! rejoins as a replaced disk: it neither votes nor leads until it has caught up. It keeps its logs and fetches only the rest.
 
-use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, root};
+use std::collections::BTreeSet;
+
+use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, force::Disks, root};
 use crate::logdir::files::{self, MetaProperties};
 
 const ONLY_REPLICAS: &str = "These partitions have no other replica, and lose every record that was written after the backup:";
@@ -58,14 +60,18 @@ impl StoppedNode {
 
     fn restore_only_voter(&self) -> Result<Plan, RecoverError> {
         let node = self.meta.node_id;
-        let mut plan = self.force_quorum(None)?;
-        plan.report = vec![
+        let disks = Disks {
+            lost: BTreeSet::new(),
+            restored: Some(node),
+        };
+        let report = vec![
             self.describe_log(),
             format!(
                 "Node {node} is the only voter, so recovery loses every change of topics, configs, users and ACLs after the backup. \
                  If controllers were added since, empty this directory instead."
             ),
         ];
+        let mut plan = self.force(&disks, report)?;
         plan.list(ONLY_REPLICAS, &self.only_replicas());
         plan.next_step = format!("Start node {node}, then restart any other brokers.");
         Ok(plan)

@@ -110,7 +110,10 @@ fn rolling_upgrade(setting: &Setting) -> String {
     let addresses = run.trio.addresses();
     run.round("upgrade of each node", |trio, load| {
         for id in 1..=3 {
-            finalize(addresses[0]).expect_err("a node runs the old release");
+            // Until one node is upgraded, a later release has nothing to finalize.
+            if id > 1 || is_first_release() {
+                finalize(addresses[0]).expect_err("a node runs the old release");
+            }
             restart(trio, load, id, &new);
             assert_not_finalized(addresses[id - 1]);
         }

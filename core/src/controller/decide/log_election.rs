@@ -137,6 +137,8 @@ pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
     let Some((replica, is_proven)) = best(&reports, &holders, unclean_epoch) else {
         return Comparison::Nobody;
     };
+    // Only a forced quorum leaves an unclean epoch without a leader. Its holders are all survivors, in sync or not.
+    let is_proven = is_proven && unclean_epoch != partition.leader_epoch;
     let has_reported = |id: &NodeId| reports.iter().any(|(replica, _)| replica == id);
     let have_all_reported = !holders.is_empty() && holders.iter().all(has_reported);
     Comparison::Best {

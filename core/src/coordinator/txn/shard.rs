@@ -134,8 +134,11 @@ impl TransactionShard {
             && requests::is_verification(&call.request)
         {
             // A deposed coordinator would verify a transaction that its successor has ended, and the write would then hang.
-            // It cannot commit this record.
-            self.store(context, id, txn, effects);
+            // It cannot commit this record, a tombstone for an id that is never valid.
+            effects.records.push(ShardRecord {
+                key: records::encode_key(""),
+                value: None,
+            });
         }
         let may_wait = context.now.instant < call.deadline
             && self.waiting.get(id).map_or(0, VecDeque::len) < WAITING_PER_ID_MAX;
