@@ -72,8 +72,9 @@ pub(super) fn verify(address: SocketAddr, dir: &Path, brokers: i16) {
             features::producer_id(address) >= 1 << 32,
             "ids stay skipped"
         );
-        assert!(dir.join("data/unflushed-topics").exists());
         let checkpoint = fs::metadata(dir.join("data/table-0/cleaner-checkpoint"));
         assert_eq!(checkpoint.unwrap().len(), CLEANER_CHECKPOINT_BYTES);
+    } else {
+        assert!(dir.join("data/broker-1/unflushed-topics").exists());
     }
 }

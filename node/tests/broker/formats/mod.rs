@@ -65,7 +65,8 @@ fn this_build_opens_what_it_wrote() {
         let site = Site::standalone(
             &dir,
             &format!(
-                "metadata.log.max.record.bytes.between.snapshots=1024\noffsets.topic.num.partitions=2\n{}",
+                "metadata.log.max.record.bytes.between.snapshots=1024\noffsets.topic.num.partitions=2\n\
+                 log.cleaner.backoff.ms=200\n{}",
                 level_3::SETTINGS
             ),
         );
