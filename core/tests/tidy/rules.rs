@@ -15,8 +15,6 @@ pub(crate) const SLACK: usize = 100;
 pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     // One public enum, which cannot be split.
     ("core/src/event/mod.rs", 550),
-    // One enum of documented variants.
-    ("core/src/event/mod.rs", 550),
     ("core/src/log/lookup.rs", 550),
     ("core/src/log/read.rs", 650),
     ("core/src/log/recovery/mod.rs", 650),
