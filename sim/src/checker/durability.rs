@@ -12,8 +12,8 @@ use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     batch::BatchHeader,
     digest::Digest,
-    disk::{BatchMark, Disk},
-    ghost::{Ghost, intact_prefix, marks_from},
+    disk::{BatchMark, Disk, segments::intact_prefix},
+    ghost::{Ghost, marks_from},
     history::{Acks, Note, Outcome, Place, WriteId},
     time::SimTime,
 };

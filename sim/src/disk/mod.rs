@@ -20,7 +20,7 @@ mod lane;
 mod ledger;
 mod outage;
 mod rollback;
-mod segments;
+pub(crate) mod segments;
 #[cfg(test)]
 mod tests;
 mod tree;

@@ -1,6 +1,6 @@
 //! Lists the log segments of a directory. Checkers do so after most steps, so they start from the newest.
 
-use super::{Disk, InodeId, ledger::Ledger};
+use super::{BatchMark, Disk, InodeId, ledger::Ledger};
 
 impl Disk {
     /// Returns the log segments in a directory, in order of their names.
@@ -48,4 +48,32 @@ impl Disk {
         tail.reverse();
         tail
     }
+}
+
+/// Returns the batches of a folder that end at or after an offset, in order.
+#[must_use]
+pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
+    let mut found = Vec::new();
+    for segment in disk.segments_in(folder).rev() {
+        let marks = disk.batches(segment);
+        let first = marks.partition_point(|mark| mark.last < from);
+        found.extend(marks[first..].iter().rev().copied());
+        if first > 0 {
+            break;
+        }
+    }
+    found.reverse();
+    found
+}
+
+/// Returns the batches of a directory up to the first hole at or above `start`.
+pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<BatchMark> {
+    let mut next = start;
+    let marks = disk.segments_in(directory).flat_map(|id| disk.batches(id));
+    let prefix = marks.take_while(|mark| {
+        let follows = mark.base <= next;
+        next = next.max(mark.last + 1);
+        follows
+    });
+    prefix.copied().collect()
 }

@@ -54,13 +54,8 @@ impl Ghost {
             NodeChange::Lied => {
                 self.beyond.insert(node);
                 self.lied.insert(node);
-                for known in self
-                    .known
-                    .iter_mut()
-                    .filter(|known| known.promise.copies > 1)
-                {
-                    known.lose(at, node, (0, i64::MAX), true);
-                }
+                let replicated = self.known.iter_mut().filter(|it| it.promise.copies > 1);
+                replicated.for_each(|known| known.lose(at, node, (0, i64::MAX), true));
             }
             NodeChange::Started => self.started(node, disk),
             // Until it hears of the failed sync a process writes on behind the hole that it left, and so does what it writes

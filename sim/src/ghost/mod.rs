@@ -35,6 +35,7 @@ mod setting;
 mod settings;
 mod voters;
 
+pub use crate::disk::segments::marks_from;
 pub use copies::{Committed, Copy, InSync, SafeEnds, safe_ends};
 pub use excuse::Excuse;
 pub use promise::Promise;
@@ -62,34 +63,6 @@ pub fn view(places: &Places, disk: &Disk) -> LogView {
         (place, marks.collect())
     });
     logs.collect()
-}
-
-/// Returns the batches of a folder that end at or after an offset, in order.
-#[must_use]
-pub fn marks_from(disk: &Disk, folder: &str, from: i64) -> Vec<BatchMark> {
-    let mut found = Vec::new();
-    for segment in disk.segments_in(folder).rev() {
-        let marks = disk.batches(segment);
-        let first = marks.partition_point(|mark| mark.last < from);
-        found.extend(marks[first..].iter().rev().copied());
-        if first > 0 {
-            break;
-        }
-    }
-    found.reverse();
-    found
-}
-
-/// Returns the batches of a directory up to the first hole at or above `start`.
-pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<BatchMark> {
-    let mut next = start;
-    let marks = disk.segments_in(directory).flat_map(|id| disk.batches(id));
-    let prefix = marks.take_while(|mark| {
-        let follows = mark.base <= next;
-        next = next.max(mark.last + 1);
-        follows
-    });
-    prefix.copied().collect()
 }
 
 /// One produce as the checkers know it.

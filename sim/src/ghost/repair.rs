@@ -2,8 +2,12 @@
 
 use seedlog_core::event::Event;
 
-use super::{Ghost, holders::Since, intact_prefix};
-use crate::{disk::Disk, history::Place, time::SimTime};
+use super::{Ghost, holders::Since};
+use crate::{
+    disk::{Disk, segments::intact_prefix},
+    history::Place,
+    time::SimTime,
+};
 
 impl Ghost {
     pub(super) fn see_replica_event(&mut self, node: usize, event: &Event) {
