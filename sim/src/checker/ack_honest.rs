@@ -9,7 +9,7 @@ use crate::{ghost::Ghost, history::Place};
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct AckHonest {
-    /// The high watermark looked at last.
+    /// The high watermark seen last, also as a follower: a new leader inherits it, and does not commit it again.
     looked: BTreeMap<(usize, Place), i64>,
 }
 
@@ -26,7 +26,7 @@ impl Checker for AckHonest {
         let Seen::Probe { node, probe, .. } = seen else {
             return;
         };
-        for partition in probe.partitions.iter().filter(|p| p.leads && !p.offline) {
+        for partition in probe.partitions.iter().filter(|p| !p.offline) {
             let Some(place) = partition.place else {
                 continue;
             };
@@ -34,7 +34,7 @@ impl Checker for AckHonest {
             let before = self.looked.insert((*node, place), now).unwrap_or_default();
             let is_over = ghost.is_overtaken(place, partition.leader_epoch);
             let is_only = ghost.promise(place).copies == 1;
-            if now <= before || is_only || is_over {
+            if !partition.leads || now <= before || is_only || is_over {
                 continue;
             }
             for member in partition.isr.iter().filter_map(|id| ghost.node(*id)) {
@@ -137,6 +137,32 @@ mod tests {
         };
         let written_only = [(0, 5, 0), (5, 10, 0)];
         assert!(bench(durable, &written_only).rejects("has it up to Some(0)"));
+    }
+
+    /// Seed 0x40027: the records were committed under `replicated`, just before a switch to `durable` and an election.
+    #[test]
+    fn high_watermark_that_a_new_leader_inherits_is_no_commit() {
+        let durable = Promise {
+            durable: true,
+            ..REPLICATED
+        };
+        for (inherited, is_ok) in [(10, true), (5, false)] {
+            let mut bench = Bench::of(AckHonest::default(), durable);
+            for node in [1, 0] {
+                bench.on(node);
+                log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 10, 0)]);
+                bench.probe(PartitionProbe {
+                    high_watermark: inherited,
+                    ..follower(false, 10)
+                });
+            }
+            bench.probe(PartitionProbe {
+                leader_epoch: Epoch(1),
+                partition_epoch: 1,
+                ..led(true, 10)
+            });
+            assert_eq!(bench.is_ok(), is_ok);
+        }
     }
 
     #[test]

@@ -183,13 +183,10 @@ impl Cluster {
                 by_us,
                 for_ms,
             } => self.starve(*node, by_us.saturating_mul(1_000), *for_ms),
-            Fault::CleanStop { node, down_ms } => self.stop(
-                *node,
-                Return {
-                    down_nanos: millis(*down_ms),
-                    damage: None,
-                },
-            ),
+            Fault::CleanStop { node, down_ms } => {
+                let (down_nanos, damage) = (millis(*down_ms), None);
+                self.stop(*node, Return { down_nanos, damage })
+            }
             Fault::Wipe { node, down_ms } => self.wipe(*node, millis(*down_ms)),
             Fault::Damage {
                 node,
