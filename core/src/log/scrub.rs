@@ -145,7 +145,7 @@ impl Log {
                     } else {
                         None
                     };
-                    let verified = next.or(cursor.chain.next()).unwrap_or(base);
+                    let verified = next.or_else(|| cursor.chain.next()).unwrap_or(base);
                     scrub.remaining.start = scrub.remaining.start.max(verified);
                     (scrub.cursor, scrub.needed_bytes) = (Some((base, cursor)), needed_bytes);
                 }

@@ -19,12 +19,7 @@ impl Ghost {
         self.health.see_change(at, node, change, disk);
         self.quorum.see_change(node, change, disk);
         if change.ends_process() {
-            for place in self.places.all() {
-                let is_own = self.places.is_own(place, disk);
-                let safe = is_own.then(|| safe_ends(disk, &self.places.folder(place)));
-                let copies = &mut self.known[place.0].copies;
-                copies.end_process(at, node, safe.unwrap_or_default());
-            }
+            self.end_process(at, node, disk);
         }
         match change {
             NodeChange::LostPower { before, .. } => {
@@ -85,6 +80,15 @@ impl Ghost {
             for known in &mut self.known {
                 known.holders.mark(node, Since::Interrupted);
             }
+        }
+    }
+
+    fn end_process(&mut self, at: SimTime, node: usize, disk: &Disk) {
+        for place in self.places.all() {
+            let is_own = self.places.is_own(place, disk);
+            let safe = is_own.then(|| safe_ends(disk, &self.places.folder(place)));
+            let copies = &mut self.known[place.0].copies;
+            copies.end_process(at, node, safe.unwrap_or_default());
         }
     }
 

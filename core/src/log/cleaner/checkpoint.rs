@@ -55,7 +55,7 @@ impl Checkpoint {
         });
         let progress = progress.filter(|progress| progress.first_dirty >= 0);
         let stored = entries.next().map(|mut entry| entry.get_i64());
-        let bound = stored.or(progress.map(|progress| progress.first_dirty));
+        let bound = stored.or_else(|| progress.map(|progress| progress.first_dirty));
         Self {
             progress,
             removal_offset: bound.unwrap_or(0),

@@ -443,20 +443,7 @@ impl Partition {
                 effects.closed = true;
             }
             LogEvent::Unlinked => effects.unlinked = true,
-            LogEvent::Foreign { owner, is_empty } => {
-                self.state = PartitionState::Deleted;
-                effects.opened = true;
-                effects.gone = true;
-                effects.foreign = Some(ForeignFolder {
-                    name: self.name.clone(),
-                    wanted_by: TopicIdPartition {
-                        topic_id: self.topic_id,
-                        partition: self.name.partition,
-                    },
-                    owner,
-                    is_empty,
-                });
-            }
+            LogEvent::Foreign { owner, is_empty } => self.on_foreign(owner, is_empty, effects),
             LogEvent::Deleted => effects.gone = true,
             LogEvent::Notice(event) => {
                 // A sealed segment is flushed whatever the rule, so that recovery never reads it again (as in Kafka). Where the
@@ -479,6 +466,21 @@ impl Partition {
             }
             LogEvent::StartMoved { .. } | LogEvent::EpochRecorded { .. } => {}
         }
+    }
+
+    fn on_foreign(&mut self, owner: Option<Uuid>, is_empty: bool, effects: &mut Effects) {
+        self.state = PartitionState::Deleted;
+        effects.opened = true;
+        effects.gone = true;
+        effects.foreign = Some(ForeignFolder {
+            name: self.name.clone(),
+            wanted_by: TopicIdPartition {
+                topic_id: self.topic_id,
+                partition: self.name.partition,
+            },
+            owner,
+            is_empty,
+        });
     }
 
     /// Returns whether records that were assigned offsets are still on their way to the file.
