@@ -24,8 +24,8 @@ use std::sync::Arc;
 
 use self::flush_interval::FlushInterval;
 use super::{
-    Effects, ForeignFolder, LeaderAssignment, Leadership, ParkedAcks, ReplicationConfig,
-    TopicIdPartition, TopicSettings, following::Following,
+    Effects, LeaderAssignment, Leadership, ParkedAcks, ReplicationConfig, TopicSettings,
+    following::Following,
 };
 use crate::{
     event::{Event, OfflineReason, StartReason},
@@ -466,21 +466,6 @@ impl Partition {
             }
             LogEvent::StartMoved { .. } | LogEvent::EpochRecorded { .. } => {}
         }
-    }
-
-    fn on_foreign(&mut self, owner: Option<Uuid>, is_empty: bool, effects: &mut Effects) {
-        self.state = PartitionState::Deleted;
-        effects.opened = true;
-        effects.gone = true;
-        effects.foreign = Some(ForeignFolder {
-            name: self.name.clone(),
-            wanted_by: TopicIdPartition {
-                topic_id: self.topic_id,
-                partition: self.name.partition,
-            },
-            owner,
-            is_empty,
-        });
     }
 
     /// Returns whether records that were assigned offsets are still on their way to the file.

@@ -1,7 +1,12 @@
 //! A partition's way from closed to open.
 
 use super::{Partition, PartitionState};
-use crate::{log::LogContext, planted::Planted, replication::Effects};
+use crate::{
+    ids::Uuid,
+    log::LogContext,
+    planted::Planted,
+    replication::{Effects, ForeignFolder, TopicIdPartition},
+};
 
 impl Partition {
     /// Starts to open the log, if nobody did.
@@ -58,5 +63,25 @@ impl Partition {
         self.log.settle_below(self.high_watermark);
         self.lower_watermark(effects);
         self.take_role(log, effects);
+    }
+
+    pub(super) fn on_foreign(
+        &mut self,
+        owner: Option<Uuid>,
+        is_empty: bool,
+        effects: &mut Effects,
+    ) {
+        self.state = PartitionState::Deleted;
+        effects.opened = true;
+        effects.gone = true;
+        effects.foreign = Some(ForeignFolder {
+            name: self.name.clone(),
+            wanted_by: TopicIdPartition {
+                topic_id: self.topic_id,
+                partition: self.name.partition,
+            },
+            owner,
+            is_empty,
+        });
     }
 }
