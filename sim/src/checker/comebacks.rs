@@ -98,6 +98,7 @@ mod tests {
     use super::*;
     use crate::{
         checker::{
+            NodeChange,
             bench::{Bench, OLD_ID, REPLICATED, log_of_epochs, metadata_records, sound},
             fit_members::FitMembers,
         },
@@ -196,6 +197,29 @@ mod tests {
     fn copy_that_was_let_in_before_the_controller_could_know_of_its_loss_is_accepted() {
         let records = [led_by_1(), let_in(None), registered()];
         assert!(after_a_loss(false, 0, &records).is_ok());
+    }
+
+    #[test]
+    fn restored_replica_may_be_let_in_only_before_it_registers_again() {
+        for has_registered in [false, true] {
+            let mut bench = Bench::of(FitMembers::default(), REPLICATED);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(sound());
+            bench.on(1);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(PartitionProbe {
+                leads: false,
+                ..sound()
+            });
+            let before = &bench.view();
+            bench.disk = Disk::new(1);
+            bench.node(NodeChange::Restored { before });
+            bench.name();
+            let mut records = vec![led_by_1(), let_in(None)];
+            records.insert(if has_registered { 1 } else { 2 }, registered());
+            commit(&mut bench, &records);
+            assert_eq!(bench.is_ok(), !has_registered);
+        }
     }
 
     #[test]

@@ -39,7 +39,10 @@ impl Checker for FitMembers {
             Seen::Probe { node, probe, disk } => (node, probe, disk),
             Seen::Node {
                 node,
-                change: NodeChange::LostPower { .. } | NodeChange::LostDirty { .. },
+                change:
+                    NodeChange::LostPower { .. }
+                    | NodeChange::LostDirty { .. }
+                    | NodeChange::Restored { .. },
                 ..
             } => {
                 self.comebacks.lose(*node);

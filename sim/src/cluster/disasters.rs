@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::ids::Epoch;
 
 use super::{
-    Cluster,
+    Cluster, Status,
     inject::{Effect, millis},
 };
 use crate::{
@@ -93,6 +93,8 @@ impl Cluster {
         }
         let forgotten = self.disasters.waiting.get(&node);
         if forgotten.is_some_and(|epoch| !self.has_current_majority(*epoch)) {
+            // Only the process waits. After a power loss the machine is back, and refuses connections.
+            self.hosts[node].status = Status::Down;
             self.return_after(node, millis(POLL_MS));
             return true;
         }
