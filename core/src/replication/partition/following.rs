@@ -256,6 +256,7 @@ impl Partition {
         // A fetch from the new start promises that the log ends there, whatever a crash takes.
         if self.log_start_mark() != mark {
             self.unsettled_start = Some(self.high_watermark_mark());
+            self.flushed_max = self.flushed_max.min(mark);
             effects.duties.push(PartitionDuty::KeepLogStart);
         }
         self.settle(log, effects);
@@ -264,6 +265,7 @@ impl Partition {
     /// Takes note that the log-start checkpoint durably says where the log begins.
     pub fn start_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.unsettled_start = None;
+        self.flushed_max = Offset::MAX;
         self.lower_watermark(effects);
         self.take_role(log, effects);
         self.settle(log, effects);

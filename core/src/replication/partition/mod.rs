@@ -99,6 +99,8 @@ pub struct Partition {
     start_floor: Offset,
     /// The high watermark from before the log began anew, while the log-start checkpoint may not say so yet.
     unsettled_start: Option<Offset>,
+    /// The log start offset from before then. Recovery takes a flushed offset above the checkpointed start for lost records.
+    flushed_max: Offset,
     /// How far the log was synced when that was last told.
     synced: Offset,
     /// Which rule asked for the next move of the log start; nothing where a client did.
@@ -147,6 +149,7 @@ impl Partition {
             is_sealed: false,
             start_floor: 0,
             unsettled_start: None,
+            flushed_max: Offset::MAX,
             synced: 0,
             start_reason: None,
             elections: Elections::default(),

@@ -150,13 +150,13 @@ impl Partition {
     /// Returns what the recovery-point checkpoint may say of this log: nothing past a cut that is about to be made.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        self.up_to_cut(self.log.recovery_point())
+        self.up_to_cut(self.log.recovery_point().min(self.flushed_max))
     }
 
     /// Returns what the synced mark may say of this log: nothing past a cut that is about to be made.
     #[must_use]
     pub fn synced_mark(&self) -> Offset {
-        self.up_to_cut(self.log.synced_mark())
+        self.up_to_cut(self.log.synced_mark().min(self.flushed_max))
     }
 
     /// Returns what the checkpoint of high watermarks may say of this log. While a crash could still bring back what stood here

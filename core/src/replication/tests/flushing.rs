@@ -282,6 +282,17 @@ fn deposed_leader_keeps_no_uncommitted_record_below_the_new_leaders_log_start() 
         old.work();
         let log = old.broker.partition().log();
         assert_eq!((log.start(), log.end()), (log_start, end_offset));
+        if is_deleted {
+            // After a crash, a flushed offset above the checkpointed log start would look like lost records.
+            let partition = old.broker.partition();
+            assert_eq!(
+                (partition.synced_mark(), partition.recovery_point()),
+                (0, 0)
+            );
+            old.broker.start_is_durable(0, &old.disk);
+            old.work();
+            assert_eq!(old.broker.partition().synced_mark(), end_offset);
+        }
     }
 }
 
