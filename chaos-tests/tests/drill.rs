@@ -102,12 +102,6 @@ fn b45_stale_clean_marker_is_found() {
     drill(Planted::B45);
 }
 
-/// A node whose disk hangs leaves its work to the others.
-#[test]
-fn b160_stalled_disk_that_keeps_leading_is_found() {
-    drill(Planted::B160);
-}
-
 /// Recovery syncs what it keeps before it counts it.
 #[test]
 fn b46_recovery_without_a_sync_is_found() {

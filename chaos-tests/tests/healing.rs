@@ -420,3 +420,21 @@ fn node_with_a_stalled_disk_hands_over_and_returns() {
         assert_eq!(events(&reports, "disk-recovered"), reports.len() as u64);
     }
 }
+
+/// Found by cluster seed 0x30: the last checkpoints waited for the disk for ever.
+#[test]
+fn node_with_a_hung_disk_can_be_stopped() {
+    let fault = PlannedDiskFault::Hang { syncs_only: true };
+    let stop = Fault::CleanStop {
+        node: 1,
+        down_ms: 100,
+    };
+    let scenario = scenario("node_with_a_hung_disk_can_be_stopped", 3)
+        .fault_at(2_000, Fault::Disk { node: 1, fault })
+        .fault_at(3_000, stop)
+        .lasting_ms(70_000);
+    for report in check(1, &scenario) {
+        let mut allowed = report.findings.allowed.keys();
+        assert!(allowed.all(|what| !what.contains("orderly stop")));
+    }
+}

@@ -113,6 +113,12 @@ impl Broker {
             return;
         };
         match stopping {
+            // These wait for the disk alone. Without the marker, the next start recovers the logs.
+            Stopping::Closing { until: None, .. } | Stopping::Checkpointing | Stopping::Marking
+                if self.disk.is_stalled() =>
+            {
+                self.finish_stop();
+            }
             Stopping::Handing { since, until } => {
                 // Elections wake this node often enough to notice.
                 let cluster = self.cluster.as_ref();
