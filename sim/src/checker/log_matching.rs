@@ -41,7 +41,13 @@ impl Checker for LogMatching {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checker::bench::{Bench, REPLICATED, log_of_epochs, sound};
+    use crate::{
+        checker::{
+            NodeChange,
+            bench::{Bench, REPLICATED, log_of_epochs, sound},
+        },
+        disk::DamageDone,
+    };
 
     fn copies(one: &[(i64, i64, i32)], other: &[(i64, i64, i32)]) -> Bench<LogMatching> {
         let mut bench = Bench::of(LogMatching, REPLICATED);
@@ -58,6 +64,20 @@ mod tests {
         let one = [(0, 5, 0), (5, 10, 0)];
         assert!(copies(&one, &[(0, 5, 0)]).is_ok());
         assert!(copies(&one, &[(0, 5, 0), (5, 8, 1)]).is_ok());
+    }
+
+    /// Cluster seed 0x37: a bit flipped in a leader epoch, which no checksum covers.
+    #[test]
+    fn epoch_that_injected_corruption_changed_is_accepted() {
+        let mut bench = Bench::of(LogMatching, REPLICATED);
+        log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 10, 2)]);
+        bench.probe(sound());
+        bench.on(1);
+        log_of_epochs(&mut bench.disk, &[(0, 5, 1), (5, 10, 2)]);
+        let path = "t-0/0.log".to_owned();
+        bench.node(NodeChange::Damaged(&DamageDone { path, at: 15 }));
+        bench.probe(sound());
+        assert!(bench.is_ok());
     }
 
     #[test]

@@ -24,14 +24,23 @@ struct Known {
 }
 
 impl Batches {
-    /// Looks at what is new on a disk whose log ends at `end`.
-    pub(super) fn see(&mut self, node: usize, disk: &Disk, folder: &str, end: i64) {
+    /// Looks at what is new on a disk whose log ends at `end`. A corrupt log's offsets and epochs are not the broker's doing.
+    pub(super) fn see(
+        &mut self,
+        node: usize,
+        disk: &Disk,
+        folder: &str,
+        end: i64,
+        is_corrupt: bool,
+    ) {
         let from = self.looked.get(&node).copied().unwrap_or_default().min(end);
         // One batch more, to know what is before the first new one.
         let marks = marks_from(disk, folder, from.saturating_sub(1));
         let mut before: Option<&BatchMark> = None;
         for mark in &marks {
-            if mark.last >= from {
+            if is_corrupt {
+                self.digests.insert(mark.digest);
+            } else if mark.last >= from {
                 self.note(node, mark, before);
             }
             before = Some(mark);

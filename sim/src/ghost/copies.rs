@@ -131,6 +131,7 @@ impl Copies {
         probe: &PartitionProbe,
         isr: impl FnOnce(&[NodeId]) -> Vec<usize>,
         disk: &Disk,
+        is_corrupt: bool,
     ) {
         let is_news = self
             .isr
@@ -152,7 +153,7 @@ impl Copies {
             copy.safe = safe_ends(disk, &folder);
             copy.looked = (probe.written, probe.flushed);
             copy.holds = copy.holds.min(copy_end);
-            self.batches.see(node, disk, &folder, probe.end);
+            self.batches.see(node, disk, &folder, probe.end, is_corrupt);
         }
         let leads_now = probe.leads
             && self.newest() == Some(probe.leader_epoch)

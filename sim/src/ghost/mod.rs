@@ -348,7 +348,8 @@ impl Ghost {
                         .filter_map(|id| self.nodes.iter().position(|node| node == id))
                         .collect()
                 };
-                known.copies.look(node, partition, places, disk);
+                let is_corrupt = known.damaged.contains(&node);
+                known.copies.look(node, partition, places, disk, is_corrupt);
             }
             if let Some(gap) = known.losses.gap(node) {
                 let held = known.copies.copies().get(&node).map(|copy| copy.holds);
