@@ -8,7 +8,7 @@ use crate::{
         names::METADATA_LOG,
     },
     replica_manager::random_id,
-    storage::Completion,
+    storage::{Completion, DirEntry, EntryKind},
 };
 
 impl Broker {
@@ -54,14 +54,15 @@ impl Broker {
                  or set log.dirs to an empty directory"
             ));
         }
-        // Partitions and checkpoints follow a durable identity. A directory that Kafka formatted is rejected later, unchanged.
-        let later_files = [
-            files::RECOVERY_POINT,
-            files::SYNCED_MARKS,
-            "bootstrap.checkpoint",
-        ];
-        let may_be_unsynced =
-            partition.is_none() && !later_files.iter().any(|name| found.has(name));
+        // Partitions and checkpoints follow a durable identity. Kafka's file has another length, and must stay as it is.
+        let later_files = [files::RECOVERY_POINT, files::SYNCED_MARKS];
+        let len = meta.as_ref().map_or(0, |meta| meta.encode().len() as u64);
+        let is_own = |entry: &DirEntry| {
+            entry.name == files::META_PROPERTIES && entry.kind == EntryKind::File { len }
+        };
+        let may_be_unsynced = partition.is_none()
+            && !later_files.iter().any(|name| found.has(name))
+            && found.entries.iter().any(is_own);
         let logs = self.replicas.logs();
         if let Err(message) = logs.load(found) {
             return self.fail(message);
