@@ -62,7 +62,7 @@ impl Capsule {
     fn swarm_scenario(&self, planted: PlantedSet) -> Scenario {
         let mut scenario = self.family.plain_scenario(self.seed, planted);
         let mut faults = self.plan.faults.iter();
-        if faults.any(|fault| matches!(fault.what, Fault::Join { .. })) {
+        if faults.any(|fault| matches!(fault.what, Fault::Join { node: 1 })) {
             scenario = seedlog_sim::nemesis::with_growth(scenario, self.seed);
         }
         let mut faults = self.plan.faults.iter();
@@ -75,10 +75,16 @@ impl Capsule {
         } else {
             scenario
         };
-        match self.plan.audits().next() {
+        let scenario = match self.plan.audits().next() {
             Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
             None => scenario,
+        };
+        // Corruption of a running node comes with a faster scrub.
+        let mut faults = self.plan.faults.iter();
+        if faults.any(|fault| matches!(fault.what, Fault::Corrupt { .. })) {
+            return seedlog_sim::nemesis::with_bad_segments(scenario, self.seed);
         }
+        scenario
     }
 
     /// Runs it. If it differs from what its seed draws, the replay command carries the whole capsule.

@@ -44,7 +44,8 @@ impl Checker for Availability {
             let replicas = ghost.copies(place);
             let is_led =
                 live().any(|node| replicas.get(&node).is_some_and(|replica| replica.leads));
-            if is_led || !ghost.must_have_leader(place) {
+            // A topic whose creation was rejected has no replicas.
+            if is_led || replicas.is_empty() || !ghost.must_have_leader(place) {
                 self.leaderless_since.remove(&place);
                 continue;
             }

@@ -10,15 +10,12 @@ use crate::{
 /// The segments of the topics that [`Audit::Compaction`] writes.
 const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
 
-/// Shortens the scrub's interval in some swarm scenarios, and harms one segment in some. Call it after the audits are drawn.
+/// Harms one segment in some cluster scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
 ///
 /// It draws from a stream of its own, so the other seeds run unchanged.
 #[must_use]
-pub fn with_bad_segments(mut scenario: Scenario, seed: u64) -> Scenario {
+pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("segments");
-    if stream.one_in(4) {
-        scenario = with_scrub(scenario, stream);
-    }
     let is_compacted =
         |(audit, _)| matches!(audit, Audit::Compaction | Audit::CoordinatorCompaction);
     let file = if scenario.brokers == 1 {
