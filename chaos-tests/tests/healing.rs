@@ -387,10 +387,11 @@ fn one_disk_that_goes_back_in_an_outage_loses_nothing() {
                 .fault_at(3_000, second),
         );
         assert_eq!(effective(&reports, kind), reports.len() as u64);
-        let mut allowed = reports
-            .iter()
-            .flat_map(|report| report.findings.allowed.keys());
-        assert!(allowed.all(|what| !what.contains("record")), "{kind}");
+        for (what, count) in reports.iter().flat_map(|it| &it.findings.allowed) {
+            // Each of the lying disk's three logs recovers short once. A loss in the partition would count every record.
+            let is_own_loss = kind == "lying-sync" && what.contains("synced mark") && *count == 3;
+            assert!(is_own_loss || !what.contains("record"), "{kind}: {what}");
+        }
     }
 }
 
