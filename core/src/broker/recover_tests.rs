@@ -383,12 +383,18 @@ fn controller_lost_between_the_steps_of_its_disk_replacement_can_be_removed() {
 #[test]
 fn first_identity_and_vote_are_written_again_after_their_fsync_failed() {
     for name in [META_PROPERTIES, "__cluster_metadata-0/quorum-state"] {
-        // What the first start leaves in the page cache. The blank line tags content that never reaches the disk.
+        // What the first start leaves in the page cache. A harmless edit tags content that never reaches the disk.
         let mut disk = Host::start(Disk::default(), 1, &[]).disk;
         disk.files.retain(|path, _| {
             path == META_PROPERTIES || path.contains('/') && !path.ends_with("synced-mark")
         });
-        disk.files.get_mut(name).unwrap().push(b'\n');
+        let file = disk.files.get_mut(name).unwrap();
+        if name == META_PROPERTIES {
+            // Another comment character: a start knows its own file from Kafka's by the length.
+            file[0] = b'!';
+        } else {
+            file.push(b'\n');
+        }
         let tagged = disk.files[name].clone();
         let mut host = Host::start(disk, 2, &[]);
         host.create("orders");
