@@ -98,9 +98,7 @@ impl Partition {
     ) -> Result<FetchGrant, FetchRefusal> {
         let leader_only = match claim.reader {
             // An only replica has no leader to follow: until it is elected, its high watermark is an old checkpoint.
-            Reader::Consumer { leader_only } => {
-                leader_only || self.assignment().replicas.len() == 1
-            }
+            Reader::Consumer { leader_only } => leader_only || self.has_one_replica(),
             Reader::Follower(_) => true,
         };
         let known = claim.current_leader_epoch;

@@ -65,6 +65,11 @@ impl Partition {
         Ok(())
     }
 
+    /// Returns whether the replication factor is 1. Replicas that a reassignment adds count once it completes.
+    pub(in crate::replication) const fn has_one_replica(&self) -> bool {
+        self.assignment.replicas.len() == self.assignment.adding + 1
+    }
+
     /// Forgets the idempotent producers whose last append was at or before `cutoff_ms`.
     pub(crate) fn expire_producers(&mut self, cutoff_ms: i64) {
         self.log.expire_producers(cutoff_ms);
@@ -84,6 +89,13 @@ impl Partition {
         effects: &mut Effects,
     ) -> Result<(), AppendRefusal> {
         self.check_writable(acks)?;
+        // With one replica, acks=1 means committed. A move, which the balancer may start, must not weaken that.
+        let is_moving = self.assignment.adding > 0 && self.has_one_replica();
+        let acks = if acks == Acks::Leader && is_moving {
+            Acks::All
+        } else {
+            acks
+        };
         let epoch = self.leader_epoch().ok_or(AppendRefusal::NotLeader)?;
         let header = batch.header();
         let sequenced = self.log.producers().check(header, log.planted);
