@@ -42,11 +42,6 @@ impl Raft {
         is_beyond_gap(self.epoch, self.last_position().epoch)
     }
 
-    /// Returns whether this quorum was ever forced.
-    pub(crate) fn was_forced(&self) -> bool {
-        is_beyond_gap(self.epoch, Epoch(0))
-    }
-
     /// Returns whether `offset` is of a log that a forced quorum has superseded, and a restart would not forget that.
     pub(crate) fn is_superseded_offset(&self, offset: Offset) -> bool {
         is_beyond_gap(self.ballot.durable().epoch, self.last_position().epoch)

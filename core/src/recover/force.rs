@@ -12,15 +12,13 @@ use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, join, re
 use crate::{
     controller::{
         Capability,
-        image::{MetadataImage, NO_LEADER, offline_marker},
+        image::{FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, offline_marker},
         records::{LeaderRecoveryV1, PartitionV1, ProducerIdsV1, Record, VoterV1, VotersV1},
     },
     ids::{Epoch, NodeId},
     raft::Voter,
 };
 
-/// More changes of one partition than a replica of the metadata log can miss.
-const PARTITION_EPOCH_SKIP: i32 = 1_000_000;
 const PRODUCER_ID_SKIP: i64 = 1 << 32;
 
 /// The nodes whose disks are not intact.
@@ -225,7 +223,7 @@ impl StoppedNode {
             candidates.truncate(1);
         }
         let skip = |epoch: i32| {
-            let skipped = epoch.checked_add(PARTITION_EPOCH_SKIP);
+            let skipped = epoch.checked_add(FORCED_EPOCH_SKIP);
             skipped.ok_or_else(|| {
                 RecoverError(format!(
                     "the epochs of {topic}-{index} have reached their maximum"

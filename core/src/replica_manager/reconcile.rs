@@ -6,10 +6,11 @@ use super::{Env, Provenance, ReplicaManager, random_id};
 use crate::{
     controller::Capability,
     controller::image::{
-        Change, ConfigResource, MetadataImage, NO_LEADER, PartitionImage, ResourceKind,
+        Change, ConfigResource, FORCED_EPOCH_SKIP, MetadataImage, NO_LEADER, PartitionImage,
+        ResourceKind,
     },
     event::Event,
-    ids::{NodeId, TopicName, TopicPartition, Uuid},
+    ids::{Epoch, NodeId, TopicName, TopicPartition, Uuid},
     log::folder_name,
     planted::Planted,
     replication::{
@@ -169,19 +170,23 @@ impl ReplicaManager {
         });
         self.note_flush_policy(env, slot);
         self.repairs.review(slot);
-        if !is_assigned && cluster.raft().was_forced() {
-            // Metadata that the forced quorum lost may have moved the partition here.
-            let folder = self.remove_replica(env, slot, "stray");
-            env.emit(Event::FolderPutAside {
-                partition: name,
-                folder,
-                topic_id: Some(topic_id),
-            });
-        } else if !is_assigned {
-            self.remove_replica(env, slot, "delete");
+        if !is_assigned {
+            // The others may have lost records while this broker was down.
+            self.keep_as_stray(env, slot);
         } else if needs_recovery || is_missing {
             self.logs.open_later(slot);
         }
+    }
+
+    fn keep_as_stray(&mut self, env: &mut Env<'_>, slot: SlotId) {
+        let replica = self.partitions.get(slot).expect("the replica exists");
+        let (partition, topic_id) = (replica.name().clone(), Some(replica.topic_id()));
+        let folder = self.remove_replica(env, slot, "stray");
+        env.emit(Event::FolderPutAside {
+            partition,
+            folder,
+            topic_id,
+        });
     }
 
     /// Removes an idle replica, and adds an empty one if the partition is assigned here afterwards. Returns the directory's new
@@ -228,10 +233,12 @@ impl ReplicaManager {
         }
         let assignment = assignment(partition, self.node_id);
         let elections = elections(env.cluster().image(), (topic_id, partition_id), partition);
+        let mut may_be_last = false;
         let leads = self
             .partitions
             .with(&mut env.io, slot, |partition, log, effects| {
                 partition.set_elections(elections);
+                may_be_last = partition.may_have_lost_records();
                 partition.assign(log, assignment, effects);
                 partition.leadership().is_some()
             });
@@ -243,12 +250,13 @@ impl ReplicaManager {
         if leads == Some(false) {
             self.isr_proposals.withdraw(slot);
         }
-        if !partition.replicas.contains(&self.node_id) {
-            let is_last = self
-                .partitions
-                .get(slot)
-                .is_some_and(Partition::has_rejected_cut);
-            self.remove_replica(env, slot, if is_last { "stray" } else { "delete" });
+        if partition.replicas.contains(&self.node_id) {
+            return;
+        }
+        if may_be_last {
+            self.keep_as_stray(env, slot);
+        } else {
+            self.remove_replica(env, slot, "delete");
         }
     }
 
@@ -367,8 +375,11 @@ fn elections(image: &MetadataImage, key: (Uuid, i32), partition: &PartitionImage
     let recovering = partition
         .leader_recovering
         .then_some(partition.leader_epoch);
+    // Nor is a forced quorum recorded there, but it shows in the epochs that it skipped.
+    let forced = partition.leader_epoch.0 / FORCED_EPOCH_SKIP * FORCED_EPOCH_SKIP;
+    let forced = (forced > 0).then_some(Epoch(forced));
     Elections {
-        recovery_epoch: recovering.max(Some(recovery.epoch)),
+        recovery_epoch: recovering.max(forced).max(Some(recovery.epoch)),
         unclean_epoch: image
             .supports(Capability::LogComparison)
             .then_some(recovery.unclean_epoch),

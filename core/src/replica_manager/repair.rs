@@ -15,7 +15,7 @@ use crate::{
     controller::{
         LogReport,
         features::Capability,
-        image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, offline_marker},
+        image::{LOST_DIRECTORY, NO_LEADER, PartitionImage, io_error_marker, is_offline_in},
     },
     event::{Event, OfflineReason},
     ids::{Epoch, Uuid},
@@ -171,7 +171,8 @@ impl ReplicaManager {
         committed: &PartitionImage,
     ) -> Option<Step> {
         let (cluster, node) = (env.cluster(), self.node_id);
-        let is_reported = committed.directory(node)? == offline_marker(cluster.directory());
+        let assigned = committed.directory(node)?;
+        let is_reported = is_offline_in(assigned, cluster.directory());
         let has_leader = committed.leader != NO_LEADER;
         let reason = match self.partitions.get(slot)?.state() {
             PartitionState::Offline(reason) => reason,
@@ -192,11 +193,17 @@ impl ReplicaManager {
         if !cluster.image().supports(Capability::ReplicaRepair) {
             return None;
         }
-        if !is_reported || (has_leader && committed.leader_epoch == offline_in) {
-            return Some(Step::Report(LOST_DIRECTORY, None));
-        }
         // After an I/O error the records are probably intact, and a new log would hit the same error.
         let is_corrupt = !matches!(reason, OfflineReason::Fault(_));
+        let io_error = io_error_marker(cluster.directory());
+        if !is_reported
+            || is_corrupt && assigned == io_error
+            || has_leader && committed.leader_epoch == offline_in
+        {
+            let is_awaited = !is_corrupt && cluster.image().supports(Capability::LogComparison);
+            let directory = if is_awaited { io_error } else { LOST_DIRECTORY };
+            return Some(Step::Report(directory, None));
+        }
         (is_corrupt && (has_leader || env.io.planted.has(Planted::B130))).then_some(Step::SetAside)
     }
 

@@ -13,7 +13,7 @@ use seedlog_core::{
 use seedlog_test_support::{application::Applications, tools};
 
 use crate::{
-    raw::Connection,
+    raw::{Batch, Connection},
     scenarios::Setting,
     trio::{TOPIC, Trio},
 };
@@ -217,4 +217,45 @@ pub(crate) fn reassigned(setting: &Setting) -> String {
     table.delete_and_abort();
     table.reassign(&nodes);
     table.return_and_verify()
+}
+
+/// Compaction replaces a value with a newer one, which an unclean election then gives up.
+pub(crate) fn truncated(setting: &Setting) -> String {
+    let configs = [
+        ("max.compaction.lag.ms", "500"),
+        ("min.insync.replicas", "1"),
+        ("unclean.leader.election.enable", "true"),
+    ];
+    let mut table = Table::create(setting, &configs);
+    let (node, other) = (table.node, table.node % 3 + 1);
+    let await_isr = |trio: &Trio, isr: &[usize]| {
+        trio.wait_for("the ISR", || {
+            let mut places = trio.places()?.partitions;
+            let mut found = places.remove(&0)?.in_sync;
+            found.retain(|id| !isr.contains(&(id.unsigned_abs() as usize)));
+            found.is_empty().then_some(())
+        });
+    };
+    table.reassign(&[node, other]);
+    await_isr(&table.trio, &[node, other]);
+    table.send("write", &["replaced=old", "kept=1"]);
+    assert!(table.trio.stop(other).success());
+    await_isr(&table.trio, &[node]);
+    table.send("write", &["replaced=new"]);
+    table.trio.wait_for("the old value to go", || {
+        table.send("write", &["later=1"]);
+        let mut leader = Connection::open(table.trio.addresses()[node - 1]).ok()?;
+        let batches = leader.read_all(TOPIC, 0, 0).ok()?;
+        let mut values = batches.iter().flat_map(Batch::values);
+        values.all(|value| value != b"old"[..]).then_some(())
+    });
+    table.stop();
+    table.trio.start(&[other]);
+    table.trio.wait_for("the unclean election", || {
+        let leader = table.trio.places()?.partitions.get(&0)?.leader?;
+        (leader.unsigned_abs() as usize == other).then_some(())
+    });
+    table.trio.start(&[node]);
+    assert_eq!(table.keys(), ["kept", "replaced"]);
+    "the truncated replica has the old value again".to_owned()
 }

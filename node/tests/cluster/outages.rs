@@ -297,19 +297,37 @@ pub(crate) fn followers_keep_committed_records(setting: &Setting) -> String {
     assert_eq!(values(&copy), ["rolled-back", "last"]);
     drop(cluster);
 
-    let (cluster, leader, follower) = roll_back_lone_leader(setting);
+    for is_down in [false, true] {
+        remove_last_intact_replica(setting, is_down);
+    }
+    "truncated only when allowed, and never erased".to_owned()
+}
+
+fn remove_last_intact_replica(setting: &Setting, is_down: bool) {
+    let (mut cluster, leader, follower) = roll_back_lone_leader(setting);
+    if is_down {
+        let stopped = cluster.processes[follower - 1].take().expect("it runs");
+        assert!(stopped.stop().success());
+    }
     let target = vec![i32::try_from(leader).expect("a small id")];
     let partition = alter::ReassignablePartition::default().with_replicas(Some(target));
     let topic = alter::ReassignableTopic::default()
         .with_name(PAIR.to_owned().into())
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
-    let response = Connection::to(cluster.sites[0].address()).call(0, &request);
-    assert_eq!(response.expect("a response").error_code, 0);
+    wait_until("the reassignment", || {
+        let response = Connection::to(cluster.sites[leader - 1].address()).call(0, &request);
+        response.expect("a response").error_code == 0
+    });
+    if is_down {
+        cluster.start(&[follower]);
+    }
     wait_until("the removed replica to be kept", || {
         set_aside(&cluster, follower, "-stray").is_some()
     });
-    "truncated only when allowed, and never erased".to_owned()
+    let stray = set_aside(&cluster, follower, "-stray").expect("just found");
+    let segment = stray.join(format!("{:020}.log", 0));
+    assert_eq!(values(&segment), ["kept", "rolled-back", "last"]);
 }
 
 fn set_aside(cluster: &Cluster, id: usize, suffix: &str) -> Option<PathBuf> {

@@ -96,7 +96,7 @@ fn kcat(address: SocketAddr, arguments: &[&str], input: &str) -> String {
 }
 
 /// Writes the hundred numbers from `100 * hundred` on.
-fn produce(address: SocketAddr, topic: &str, hundred: u32) {
+pub(crate) fn produce(address: SocketAddr, topic: &str, hundred: u32) {
     let lines: Vec<String> = (0..100)
         .map(|n| format!("{0}:{0}\n", 100 * hundred + n))
         .collect();
@@ -215,7 +215,11 @@ pub(crate) fn two_disks_lost(setting: &Setting) -> String {
 }
 
 pub(crate) fn old_disks_return(setting: &Setting) -> String {
-    let (mut trio, address) = cluster(setting);
+    return_old_disks(setting, cluster(setting).0)
+}
+
+pub(crate) fn return_old_disks(setting: &Setting, mut trio: Trio) -> String {
+    let address = trio.addresses()[2];
     trio.kill(&[3]);
     produce(trio.addresses()[0], TOPIC, 1);
     trio.kill(&[1, 2]);

@@ -25,7 +25,7 @@ pub(crate) struct Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 34] = [
+pub(crate) const ALL: [(&str, Scenario); 35] = [
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),
@@ -121,6 +121,7 @@ pub(crate) const ALL: [(&str, Scenario); 34] = [
         "compacted replica reassigned away and back",
         crate::compacted::reassigned,
     ),
+    ("compacted replica truncated", crate::compacted::truncated),
     ("reassignment tool", elastic::reassignment_tool),
     ("streams word count", streams::word_count),
 ];

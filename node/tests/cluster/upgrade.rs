@@ -18,11 +18,13 @@ use seedlog_test_support::{
 
 use crate::{
     load::Load,
+    recovery,
     scenarios::{Run, Scenario, Setting},
     trio::{TOPIC, Trio},
 };
 
-pub(crate) const ALL: [(&str, Scenario); 3] = [
+pub(crate) const ALL: [(&str, Scenario); 4] = [
+    ("forced quorum before finalization", forced_quorum),
     ("rolling upgrade", rolling_upgrade),
     ("old dedicated controller", old_controller),
     ("bootstrap with mixed releases", mixed_bootstrap),
@@ -100,6 +102,21 @@ fn assert_not_finalized(address: SocketAddr) {
         message.as_str().contains("seedlog cluster upgrade"),
         "{message:?}"
     );
+}
+
+fn forced_quorum(setting: &Setting) -> String {
+    let mut trio = Trio::new(&setting.folder, setting.session_timeout_ms, None);
+    (1..=3).for_each(|id| trio.install(id, &old_binary()));
+    trio.begin();
+    for id in 1..=3 {
+        assert!(trio.stop(id).success());
+        trio.install(id, &paths::binary());
+        trio.start(&[id]);
+        trio.await_in_sync();
+    }
+    assert_not_finalized(trio.addresses()[0]);
+    recovery::produce(trio.addresses()[0], TOPIC, 0);
+    recovery::return_old_disks(setting, trio)
 }
 
 fn rolling_upgrade(setting: &Setting) -> String {

@@ -33,8 +33,6 @@ struct Partition {
     /// Acknowledged batches that had an intact copy when the disks were last read.
     batches: BTreeMap<BatchId, Acknowledged>,
     leader_epoch: Epoch,
-    /// A reassignment told a broker to delete its replica.
-    was_moved: bool,
 }
 
 /// The base offset and the digest.
@@ -77,13 +75,6 @@ impl Checker for Durability {
                         | NodeChange::Wiped
                         | NodeChange::Restored { .. }
                 );
-            }
-            Seen::Probe { .. } => {
-                for place in
-                    (0..ghost.nodes()).flat_map(|node| ghost.replica_sets.removed_from(node))
-                {
-                    self.partitions.entry(place).or_default().was_moved = true;
-                }
             }
             _ => {}
         }
@@ -152,13 +143,7 @@ impl Partition {
             let Some(batch) = self.batches.remove(&id) else {
                 continue;
             };
-            let has_left_log = ghost
-                .write(batch.write)
-                .is_some_and(|write| ghost.excuse_of(write, id.0).is_some());
-            if self.was_moved && has_left_log && !is_after_fault {
-                verdict
-                    .allow("reassignment deleted the last copy of a batch that had left the log");
-            } else if !is_after_fault && !is_behind_hole {
+            if !is_after_fault && !is_behind_hole {
                 return verdict.fail(
                     "no broker erases the last intact copy of an acknowledged record",
                     format!(

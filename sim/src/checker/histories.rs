@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use seedlog_core::{
     controller::records::{PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1},
-    event::Event,
+    event::{Event, OfflineReason},
     ids::{Epoch, NodeId, Uuid},
-    storage::{FileOp, FilePath, LogDirId},
+    storage::{FaultKind, FileOp, FilePath, LogDirId, StorageFault},
 };
 
 use super::{
@@ -294,6 +294,50 @@ fn leader_is_due_after_an_outage_if_the_live_holders_suffice() {
         assert!(!is_leader_due(durable, ALL, &[0], true));
         assert!(!is_leader_due(durable, &[1, 2], &[0], false));
         assert!(!is_leader_due(replicated, ALL, &[0], false));
+    }
+}
+
+fn restart_without_leader<C: Checker>(bench: &mut Bench<C>, node: usize, end: i64) {
+    bench.on(node);
+    for change in [NodeChange::Crashed, NodeChange::Started, NodeChange::Ready] {
+        bench.node(change);
+    }
+    bench.probe(PartitionProbe {
+        leads: false,
+        ..replica(node, &[], end)
+    });
+}
+
+#[test]
+fn holder_with_an_io_error_may_be_awaited_but_not_a_corrupt_one() {
+    let io_error = OfflineReason::Fault(StorageFault::new(FaultKind::Io));
+    for reason in [io_error, OfflineReason::Damaged] {
+        let mut bench = acknowledged(Availability::default(), policy(false, 2), ALL);
+        (0..3).for_each(|node| restart_without_leader(&mut bench, node, 10));
+        bench.event(Event::PartitionOffline {
+            partition: partition(),
+            file: FilePath::new(LogDirId(0), "t-0"),
+            at: None,
+            reason,
+        });
+        let is_due = bench.ghost().must_have_leader(Place(0));
+        assert_eq!(is_due, reason != io_error);
+    }
+}
+
+#[test]
+fn first_leader_may_be_awaited_although_it_was_never_seen_to_lead() {
+    for is_lost in [false, true] {
+        let mut bench = Bench::of(Availability::default(), policy(true, 1));
+        let end = metadata_records(&mut bench.disk, &election(false));
+        bench.quorum_of((1, 1), end, end);
+        bench.probe(replica(0, &[1], 0));
+        restart_without_leader(&mut bench, 0, 0);
+        if is_lost {
+            bench.on(1);
+            bench.node(NodeChange::LeftBehind);
+        }
+        assert_eq!(bench.ghost().must_have_leader(Place(0)), !is_lost);
     }
 }
 

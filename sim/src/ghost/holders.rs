@@ -27,6 +27,7 @@ pub(super) struct Holders {
     /// All replicas that were in sync at the last commit or later.
     possible: BTreeSet<usize>,
     high_watermark: (Epoch, i64),
+    was_led: bool,
 }
 
 impl Holders {
@@ -53,6 +54,11 @@ impl Holders {
         self.possible.insert(leader);
     }
 
+    /// The first leader may commit with this ISR.
+    pub(super) fn create(&mut self, isr: Vec<usize>) {
+        self.possible.extend(isr);
+    }
+
     /// From now on, records may be committed by these nodes alone.
     pub(super) fn narrow(&mut self, nodes: &[usize]) {
         self.sure.retain(|node, _| nodes.contains(node));
@@ -77,6 +83,7 @@ impl Ghost {
         if before.0 == now.0 && before.1 < now.1 {
             holders.possible.clear();
         }
+        holders.was_led = true;
         holders.possible.extend(isr.iter().chain(&maximal));
         if leader.is_isr_changing {
             return;
@@ -134,8 +141,11 @@ impl Ghost {
             .collect();
         // Under `durable`, at most one disk has lost anything.
         let has_two = known.promise.durable && live.len() >= 2 && !self.have_diverged(place);
-        let has_all = !live.is_empty() && possible.is_disjoint(&self.left_behind);
-        let is_new = possible.is_empty() && self.left_behind.is_empty();
+        // Records behind an I/O error are intact, and out of reach until a restart.
+        let is_unreadable = |node: &usize| !is_intact(node) && known.io_errors.contains(node);
+        let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
+        let has_all = !live.is_empty() && possible.iter().all(is_reachable);
+        let is_new = !known.holders.was_led && self.left_behind.is_empty();
         live.contains(&Since::Nothing) || has_two || has_all || is_new
     }
 

@@ -73,6 +73,8 @@ pub(super) struct Known {
     pub(super) opened_past: BTreeMap<usize, i64>,
     /// Nodes that cannot serve it.
     pub(super) offline: BTreeSet<usize>,
+    /// Nodes whose replica last went offline for an I/O error.
+    pub(super) io_errors: BTreeSet<usize>,
     pub(super) read: BTreeMap<i64, SeenRecord>,
     pub(super) drained: Option<(i64, i64)>,
     pub(super) unreadable: Option<i16>,
@@ -98,6 +100,7 @@ impl Known {
             past_mark: Vec::new(),
             opened_past: BTreeMap::new(),
             offline: BTreeSet::new(),
+            io_errors: BTreeSet::new(),
             read: BTreeMap::new(),
             drained: None,
             unreadable: None,

@@ -1,6 +1,6 @@
 //! Corrupt replicas. A replica's exemption ends when its disk holds an intact log again.
 
-use seedlog_core::event::Event;
+use seedlog_core::event::{Event, OfflineReason};
 
 use super::{Ghost, holders::Since};
 use crate::{
@@ -22,7 +22,12 @@ impl Ghost {
         };
         let known = &mut self.known[place.0];
         match event {
-            Event::PartitionOffline { .. } => {
+            Event::PartitionOffline { reason, .. } => {
+                if matches!(reason, OfflineReason::Fault(_)) {
+                    known.io_errors.insert(node);
+                } else {
+                    known.io_errors.remove(&node);
+                }
                 known.offline.insert(node);
                 known.holders.mark(node, Since::Interrupted);
             }

@@ -75,7 +75,11 @@ impl Ghost {
         let now = topic
             .partition(self.places.partition(place).partition)?
             .clone();
-        let before = self.replica_sets.committed.insert(place, now.clone())?;
+        let Some(before) = self.replica_sets.committed.insert(place, now.clone()) else {
+            let isr = self.nodes_of(&now.isr);
+            self.known[place.0].holders.create(isr);
+            return None;
+        };
         let replicas = self.nodes_of(&now.replicas);
         let known = &mut self.known[place.0];
         known.holders.narrow(&replicas);

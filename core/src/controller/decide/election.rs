@@ -13,7 +13,7 @@
 
 use super::{
     DecisionContext,
-    log_election::{self, Comparison, LogReports, has_log},
+    log_election::{self, Comparison, LogReports},
     partitions::moved_directories,
     topic_rules::TopicRules,
 };
@@ -173,8 +173,8 @@ impl<'image> Proposal<'image> {
         if is_confirmed || grounds == Grounds::Unclean {
             return Vec::new();
         }
-        // Once there is a leader, an offline log is replaced by an empty one. Until then an operator may restore it.
-        let may_have_log = |id| leader == NO_LEADER || has_log(self.image, partition, id);
+        // Once there is a leader, a corrupt log is replaced by an empty one. Until then an operator may restore it.
+        let may_have_log = |id| leader == NO_LEADER || self.image.has_log(partition, id);
         partition
             .holders()
             .filter(|id| !isr.contains(id) && !elr.contains(id) && may_have_log(*id))

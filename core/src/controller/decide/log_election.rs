@@ -6,7 +6,7 @@
 //! | condition | why it is enough |
 //! | --- | --- |
 //! | The best log contains those of two durable holders | One of the two is complete, even if a disk was rolled back |
-//! | Every holder that still has its disk has reported | No better log can return |
+//! | Every holder that has neither a new disk nor a corrupt log has reported | No better log can return |
 //! | The election is unclean | The operator accepted a loss |
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use super::election::Proposal;
 use crate::{
     controller::{
-        image::{BrokerImage, MetadataImage, NO_LEADER, PartitionImage},
+        image::{BrokerImage, MetadataImage, NO_LEADER},
         log_report::LogReport,
         messages::own_uuid,
         records::Record,
@@ -95,18 +95,12 @@ pub(super) enum Comparison {
     Nobody,
 }
 
-/// Returns whether a replica still has the log that it acknowledged records with.
-pub(super) fn has_log(image: &MetadataImage, partition: &PartitionImage, id: NodeId) -> bool {
-    let replica = image.broker(id).zip(partition.directory(id));
-    replica.is_some_and(|(broker, directory)| broker.is_online(directory))
-}
-
 /// Compares the logs of a partition's live replicas.
 pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
     let (image, partition) = (proposal.image, proposal.partition);
     let holders: Vec<NodeId> = partition
         .holders()
-        .filter(|id| has_log(image, partition, *id))
+        .filter(|id| image.has_log(partition, *id))
         .collect();
     let mut reports = Vec::new();
     let mut silent = Vec::new();

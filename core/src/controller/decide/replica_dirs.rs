@@ -14,7 +14,10 @@ use super::{
 use crate::{
     controller::{
         features::Capability,
-        image::{BrokerImage, LOST_DIRECTORY, MetadataImage, NO_LEADER, offline_marker},
+        image::{
+            BrokerImage, LOST_DIRECTORY, MetadataImage, NO_LEADER, io_error_marker, is_offline_in,
+            offline_marker,
+        },
         messages::{ErrorCode, own_uuid},
         records::{PartitionChangeV1, Record},
     },
@@ -94,6 +97,7 @@ impl Report<'_> {
             .ok_or(ErrorCode::UnknownTopicOrPartition)?
             .clone();
         let is_only_replica = partition.replicas == [broker.id];
+        let has_log = self.image.has_log(&partition, broker.id);
         let position = partition.replicas.iter().position(|id| *id == broker.id);
         let assigned = position
             .and_then(|at| partition.directories.get_mut(at))
@@ -101,8 +105,13 @@ impl Report<'_> {
         if !self.seen.insert((topic_id, index)) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let (is_offline, has_leader) = (directory == LOST_DIRECTORY, partition.leader != NO_LEADER);
-        if is_offline && (has_leader || broker.is_online(*assigned)) {
+        let is_io_error = broker.log_dirs.contains(&io_error_marker(directory))
+            && self.image.supports(Capability::LogComparison);
+        let is_offline = directory == LOST_DIRECTORY || is_io_error;
+        let has_leader = partition.leader != NO_LEADER;
+        if is_io_error && has_log {
+            *assigned = directory;
+        } else if is_offline && (has_leader || has_log) {
             *assigned = broker
                 .log_dirs
                 .first()
@@ -110,7 +119,7 @@ impl Report<'_> {
                 .map_or(LOST_DIRECTORY, offline_marker);
         } else if !is_offline && !broker.log_dirs.contains(&directory) {
             return Err(ErrorCode::LogDirNotFound);
-        } else if *assigned == offline_marker(directory)
+        } else if is_offline_in(*assigned, directory)
             || is_only_replica && is_restored(directory) && *assigned != directory
         {
             *assigned = directory;

@@ -22,7 +22,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(crate) use self::access::QuotaKey;
 pub(crate) use self::balancing::without;
-pub(crate) use self::offline::{LOST_DIRECTORY, offline_marker};
+pub(crate) use self::offline::{LOST_DIRECTORY, io_error_marker, is_offline_in, offline_marker};
+pub(crate) use self::recovery::FORCED_EPOCH_SKIP;
 pub use self::{
     cluster::BrokerImage,
     configs::{ConfigResource, ResourceKind},

@@ -76,6 +76,7 @@ impl Partition {
                 } else if self.ends_unverified_at(answer.log_start) {
                     self.begin_cut(log, answer.log_start, true, effects);
                 } else {
+                    (self.matched_epoch, self.rejected_cut) = (self.assignment.epoch, None);
                     self.take_records(log, answer, effects);
                 }
             }

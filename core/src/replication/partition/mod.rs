@@ -109,6 +109,8 @@ pub struct Partition {
     allows_unclean_election: bool,
     /// The epoch of the last rejected truncation, until the log has been truncated.
     rejected_cut: Option<Epoch>,
+    /// The last leader epoch in which a fetch found this log to be a prefix of the leader's.
+    matched_epoch: Epoch,
     tail_copy: Option<Box<truncated_tail::TailCopy>>,
     /// The log end at the last switch to `durable`.
     unflushed_end: Offset,
@@ -155,6 +157,7 @@ impl Partition {
             elections: Elections::default(),
             allows_unclean_election: false,
             rejected_cut: None,
+            matched_epoch: Epoch(-1),
             tail_copy: None,
             unflushed_end: 0,
             copy_source: None,

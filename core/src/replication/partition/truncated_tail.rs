@@ -86,15 +86,29 @@ impl Partition {
         }
         // The high watermark lags, so any record from before such an election may have been acknowledged.
         let predates_recovery = self.epoch_at(from) < self.elections.recovery_epoch;
-        if is_committed || predates_recovery {
+        let (start, first_dirty) = (self.log.start(), self.log.first_dirty_offset());
+        let is_compacted = self.log.config().compact || first_dirty > start;
+        if is_compacted && from > start && !cut.fully && (is_committed || from < first_dirty) {
+            // Compaction may have removed older values in favour of the truncated records, so fetch everything again.
+            let fully = true;
+            self.begin_copy(log, Cut { to: start, fully }, start);
+        } else if is_committed || predates_recovery {
             self.begin_copy(log, cut, from);
         }
         self.tail_copy.is_some()
     }
 
-    /// Returns whether this log may be the only one with some committed records.
-    pub(crate) const fn has_rejected_cut(&self) -> bool {
-        self.rejected_cut.is_some()
+    /// Returns whether this log may have acknowledged records that its leader has lost.
+    pub(crate) fn may_have_lost_records(&self) -> bool {
+        let assignment = &self.assignment;
+        let is_in_isr = assignment.isr.contains(&assignment.local);
+        let matched = if is_in_isr {
+            assignment.epoch
+        } else {
+            self.matched_epoch
+        };
+        let has_records = self.checkpointed.max(self.log.end()) > 0;
+        self.rejected_cut.is_some() || has_records && Some(matched) < self.elections.recovery_epoch
     }
 
     fn may_truncate_committed(&self) -> bool {

@@ -1,7 +1,7 @@
 use super::*;
 use crate::{
     controller::{
-        image::{LOST_DIRECTORY, NO_LEADER},
+        image::{LOST_DIRECTORY, NO_LEADER, io_error_marker},
         log_report::{LogReport, tests::log},
         messages::{AlterPartitionRequestData, ElectLeadersRequestData, alter_partition_request},
     },
@@ -182,6 +182,30 @@ fn offline_replica_is_not_awaited_and_is_no_holder_once_there_is_a_leader() {
         .desk
         .decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
     assert_eq!((outage.elect(), outage.holders()), (1, vec![1, 2]));
+}
+
+#[test]
+fn replica_with_an_io_error_is_awaited_unless_it_turns_out_corrupt() {
+    for is_corrupt in [false, true] {
+        let mut outage = Outage::of_all("2", [1, 2, 3]);
+        [1, 2, 3].into_iter().for_each(|id| outage.restart(id));
+        let directory = outage.desk.image.broker(NodeId(3)).unwrap().log_dirs[0];
+        let assign = |outage: &mut Outage, to| {
+            let request = outage.request(3, to, None);
+            let desk = &mut outage.desk;
+            desk.decide(|image, context, _| assign_replicas_to_dirs(image, context, &request));
+        };
+        assign(&mut outage, io_error_marker(directory));
+        outage.report(1, 100, false);
+        assert_eq!(outage.report(2, 100, false), -1);
+        if is_corrupt {
+            assign(&mut outage, LOST_DIRECTORY);
+            assert_eq!(outage.elect(), 1);
+        } else {
+            assign(&mut outage, directory);
+            assert_eq!(outage.report(3, 200, false), 3);
+        }
+    }
 }
 
 #[test]
