@@ -19,6 +19,7 @@ const JOBS: &[&str] = &[
     "member-expiry",
     "transaction-timed-out",
     "transactional-id-expired",
+    "completion-batch",
 ];
 
 /// Jobs that only the cluster swarm runs.

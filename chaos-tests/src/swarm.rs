@@ -65,7 +65,8 @@ impl Family {
         let scenario = nemesis::with_audits(scenario, seed);
         let scenario = nemesis::with_failed_disk(scenario, seed);
         let scenario = nemesis::with_bad_segments(scenario, seed);
-        nemesis::with_disasters(scenario, seed)
+        let scenario = nemesis::with_disasters(scenario, seed);
+        nemesis::with_rare_paths(scenario, seed)
     }
 
     /// Draws the scenario of a seed without idempotent producers and groups.

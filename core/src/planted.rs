@@ -141,11 +141,13 @@ planted! {
     B156 "stale-replica-kept" "A follower keeps its log although the leader has removed later tombstones or markers.",
 }
 
-/// The bugs switched on in one broker.
+/// The bugs switched on in one broker, and the cap on its internal limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PlantedSet {
     #[cfg(feature = "planted-bugs")]
     bits: u128,
+    #[cfg(feature = "planted-bugs")]
+    limit: Option<std::num::NonZeroU8>,
 }
 
 impl PlantedSet {
@@ -153,6 +155,8 @@ impl PlantedSet {
     pub const NONE: Self = Self {
         #[cfg(feature = "planted-bugs")]
         bits: 0,
+        #[cfg(feature = "planted-bugs")]
+        limit: None,
     };
 
     /// Makes the set that holds one bug.
@@ -161,7 +165,32 @@ impl PlantedSet {
     pub const fn only(bug: Planted) -> Self {
         Self {
             bits: 1 << bug as u8,
+            limit: None,
         }
+    }
+
+    /// Caps the sizes of batches and queues at `limit`, and starts producer ids and epochs near their limits, so that a small
+    /// simulated cluster reaches the code behind them. A correct broker is only slower.
+    #[cfg(feature = "planted-bugs")]
+    #[must_use]
+    pub const fn with_small_limits(self, limit: std::num::NonZeroU8) -> Self {
+        Self {
+            limit: Some(limit),
+            ..self
+        }
+    }
+
+    /// Returns the cap on internal limits: never one, without the feature.
+    pub(crate) fn small_limit(self) -> Option<u8> {
+        #[cfg(feature = "planted-bugs")]
+        return self.limit.map(std::num::NonZeroU8::get);
+        #[cfg(not(feature = "planted-bugs"))]
+        None
+    }
+
+    /// Returns an internal limit, which is `default` outside the simulator.
+    pub(crate) fn limit(self, default: usize) -> usize {
+        self.small_limit().map_or(default, usize::from)
     }
 
     /// Returns whether a bug is switched on.

@@ -42,6 +42,7 @@ impl Fault {
             | Self::Snapshot { node }
             | Self::Restore { node, .. }
             | Self::NeverReturn { node }
+            | Self::FailRequests { node, .. }
             | Self::Link { node, .. } => *node = to,
             Self::Cut { cut, .. } | Self::Jam { path: cut, .. } => {
                 for ends in [&mut cut.from, &mut cut.to] {
@@ -59,6 +60,9 @@ impl Fault {
             | Self::Recreate { .. }
             | Self::Member { .. }
             | Self::AtStep(..)
+            | Self::AtRare { .. }
+            | Self::SmallLimits { .. }
+            | Self::BatchCompletions { .. }
             | Self::Audit { .. }
             | Self::LoseMajority { .. }
             | Self::Lull { .. } => {}

@@ -70,12 +70,16 @@ impl Budget {
             | Fault::CleanStop { .. }
             | Fault::Clock { .. }
             | Fault::Link { .. }
+            | Fault::FailRequests { .. }
             | Fault::Cut { .. }
             | Fault::Jam { .. }
             | Fault::Ordered { .. }
             | Fault::Recreate { .. }
             | Fault::Member { .. }
             | Fault::AtStep(..)
+            | Fault::AtRare { .. }
+            | Fault::SmallLimits { .. }
+            | Fault::BatchCompletions { .. }
             | Fault::Audit { .. }
             | Fault::Limit { .. }
             | Fault::Snapshot { .. }

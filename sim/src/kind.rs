@@ -97,6 +97,7 @@ pub const KINDS: &[&str] = &[
     "link-slow",
     "directory-restored",
     "lying-sync",
+    "rare-operation",
 ];
 
 /// The kinds that only a cluster of several brokers knows, beside [`KINDS`].
@@ -120,4 +121,5 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "disk-restored",
     "never-returns",
     "majority-lost",
+    "request-failure",
 ];

@@ -201,12 +201,13 @@ impl Broker {
         else {
             return false;
         };
-        if waiting.is_empty() || open.len() >= CLOSING_BATCH {
+        let limit = self.config.planted.limit(CLOSING_BATCH);
+        if waiting.is_empty() || open.len() >= limit {
             return false;
         }
         let batch: Vec<SlotId> = std::iter::from_fn(|| waiting.pop_first())
             .filter(|slot| self.replicas.must_close(*slot))
-            .take(CLOSING_BATCH)
+            .take(limit)
             .collect();
         open.extend(&batch);
         *until = self.now.instant.plus_millis(CLOSING_MS_MAX);

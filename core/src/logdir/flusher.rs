@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
     log::FlushSet,
+    planted::PlantedSet,
     storage::{OpId, Owner, StorageQueue},
 };
 
@@ -21,6 +22,7 @@ const LOGS_MAX: usize = 1024;
 #[derive(Debug)]
 pub struct Flusher<K, M> {
     owner: Owner,
+    logs_max: usize,
     dirty: BTreeSet<K>,
     /// The dirty logs that are not busy, oldest first.
     ready: VecDeque<K>,
@@ -35,11 +37,16 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
     pub const fn new(owner: Owner) -> Self {
         Self {
             owner,
+            logs_max: LOGS_MAX,
             dirty: BTreeSet::new(),
             ready: VecDeque::new(),
             busy: BTreeSet::new(),
             in_flight: VecDeque::new(),
         }
+    }
+
+    pub(crate) fn set_limit(&mut self, planted: PlantedSet) {
+        self.logs_max = planted.limit(LOGS_MAX);
     }
 
     /// Notes that a log has written bytes that must become durable.
@@ -62,7 +69,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         }
         let mut set = FlushSet::default();
         let mut marks = Vec::new();
-        while marks.len() < LOGS_MAX
+        while marks.len() < self.logs_max
             && let Some(log) = self.ready.pop_front()
         {
             self.dirty.remove(&log);

@@ -30,6 +30,7 @@ impl ReplicaManager {
         let clean = cluster.was_clean() || has_marker && env.io.planted.has(Planted::B45);
         let replication = ReplicationConfig::from(&cluster.settings);
         self.partitions.configure(replication);
+        self.partitions.set_limits(env.io.planted);
         self.fetchers = Fetchers::new(replication);
         self.update_brokers(env);
         if env.io.planted.has(Planted::B76) {

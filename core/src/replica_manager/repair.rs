@@ -101,7 +101,7 @@ impl ReplicaManager {
     /// Takes the next step for the replicas that changed. [`Self::on_reported`] must follow a returned request.
     pub(crate) fn repair(&mut self, env: &mut Env<'_>) -> Option<AssignReplicasToDirsRequestData> {
         let mut report: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
-        while self.repairs.in_flight.len() < REPORT_PARTITIONS_MAX
+        while self.repairs.in_flight.len() < env.io.planted.limit(REPORT_PARTITIONS_MAX)
             && let Some(slot) = self.repairs.due.pop_first()
         {
             self.repairs.reported_logs.remove(&slot);

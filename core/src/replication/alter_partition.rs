@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::{IsrAnswer, IsrProposal, ProposalId, SlotId, TopicIdPartition};
 use crate::{
     ids::{Epoch, NodeId},
+    planted::PlantedSet,
     protocol::ErrorCode,
     time::Instant,
 };
@@ -94,6 +95,16 @@ impl IsrProposals {
         local: NodeId,
         broker_epoch: i64,
     ) -> Option<AlterPartitionAsk> {
+        self.poll_limited(now, local, broker_epoch, PlantedSet::NONE)
+    }
+
+    pub(crate) fn poll_limited(
+        &mut self,
+        now: Instant,
+        local: NodeId,
+        broker_epoch: i64,
+        planted: PlantedSet,
+    ) -> Option<AlterPartitionAsk> {
         if self.in_flight.is_some() || self.waiting.is_empty() {
             return None;
         }
@@ -104,7 +115,8 @@ impl IsrProposals {
         self.number += 1;
         let mut alterations = Vec::new();
         let mut sent = BTreeMap::new();
-        for (slot, (partition, proposal)) in self.waiting.iter().take(PARTITIONS_MAX) {
+        for (slot, (partition, proposal)) in self.waiting.iter().take(planted.limit(PARTITIONS_MAX))
+        {
             let mut proposal = proposal.clone();
             for member in proposal
                 .isr

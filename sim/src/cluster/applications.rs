@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::{Cluster, Happening, client_side::Machine, inject::Effect, waiting::Waiting};
+use super::{Cluster, Happening, client_side::Machine, inject::Effect};
 use crate::{
     application::{Application, Observation},
     checker::Cause,
     client::ClientInput,
     group::MemberFault,
-    plan::{Fault, PlannedFault, Trigger},
+    plan::Fault,
     transaction::{TransactionObservation, TransactionStep},
 };
 
@@ -60,17 +60,8 @@ impl Cluster {
         micros: u64,
         fault: &Fault,
     ) -> Effect {
-        self.applications
-            .at_steps
-            .push((step, micros, self.plan.faults.len()));
-        self.plan.faults.push(Waiting {
-            planned: PlannedFault {
-                when: Trigger::At(0),
-                what: fault.clone(),
-            },
-            seen: 0,
-            done: false,
-        });
+        let index = self.plan.push(fault.clone());
+        self.applications.at_steps.push((step, micros, index));
         Effect::Now
     }
 

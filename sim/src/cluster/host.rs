@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use seedlog_core::{
     broker::Input,
     ids::{ConnectionId, TopicPartition, Uuid},
+    storage::Completion,
     time::Instant,
 };
 
@@ -79,6 +80,8 @@ pub(super) struct Host {
     /// It still handles the last input.
     pub(super) busy_until: SimTime,
     pub(super) backlog: VecDeque<Input>,
+    /// Storage completions that wait for their batch.
+    pub(super) completed: Vec<Completion>,
     /// New connections are refused.
     pub(super) refusing: Door,
     /// New connections hang.
@@ -173,6 +176,9 @@ pub(super) enum Happening {
         node: usize,
         incarnation: u64,
         connection: ConnectionId,
+    },
+    Completions {
+        node: usize,
     },
     CutOver,
     Fault {

@@ -5,13 +5,13 @@ use super::{
     host::{Door, Return},
     standing,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
-    waiting::{Waiting, ends_process},
+    waiting::ends_process,
 };
 use crate::{
     budget::Budget,
     checker::{NodeChange, Phase},
     disk::{Damage, Survival},
-    network::Cut,
+    network::{Cut, Jam},
     plan::{Decisive, Fault, Glob, PlannedFault, Trigger},
     trace::What,
 };
@@ -24,15 +24,8 @@ impl Cluster {
 
     /// Lets a fault happen now.
     pub fn strike(&mut self, fault: Fault) {
-        self.plan.faults.push(Waiting {
-            planned: PlannedFault {
-                when: Trigger::At(0),
-                what: fault,
-            },
-            seen: 0,
-            done: false,
-        });
-        self.fire(self.plan.faults.len() - 1);
+        let index = self.plan.push(fault);
+        self.fire(index);
     }
 
     /// A decisive event happened on a node: faults may wait for it.
@@ -117,6 +110,7 @@ impl Cluster {
     pub fn heal(&mut self) {
         let now = self.engine.now();
         self.network.heal();
+        self.request_faults.heal();
         self.release_cuts();
         for node in 0..self.hosts.len() {
             let host = &mut self.hosts[node];
@@ -177,6 +171,14 @@ impl Cluster {
             }
             Fault::Pause { node, for_ms } => self.pause(*node, millis(*for_ms)),
             Fault::Limit { .. } => Effect::None,
+            Fault::SmallLimits { .. } => Effect::Later,
+            Fault::BatchCompletions { within_us } => self.batch_completions(*within_us),
+            Fault::FailRequests { node, for_ms } => self.fail_requests(*node, *for_ms),
+            Fault::AtRare {
+                seen_max,
+                after_us,
+                fault,
+            } => self.await_rare(*seen_max, *after_us, fault),
             Fault::Join { node } => self.join(*node),
             Fault::Starve {
                 node,
@@ -217,12 +219,14 @@ impl Cluster {
             } => self.restore(*node, directory.as_ref(), millis(*down_ms)),
             Fault::NeverReturn { node } => self.never_return(*node),
             Fault::LoseMajority { first } => self.lose_majority(*first),
-            Fault::Jam { path, jam, for_ms } => {
-                let now = self.engine.now();
-                self.network.jam(now, *path, now.plus_millis(*for_ms), *jam);
-                Effect::Now
-            }
+            Fault::Jam { path, jam, for_ms } => self.congest(*path, *jam, *for_ms),
         }
+    }
+
+    fn congest(&mut self, path: Cut, jam: Jam, for_ms: u64) -> Effect {
+        let now = self.engine.now();
+        self.network.jam(now, path, now.plus_millis(for_ms), jam);
+        Effect::Now
     }
 
     fn partition_network(&mut self, cut: Cut, for_ms: u64) -> Effect {

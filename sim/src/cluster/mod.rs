@@ -24,6 +24,7 @@ mod aiming;
 mod applications;
 mod catching_up;
 mod client_side;
+mod completions;
 mod control;
 mod devices;
 mod disasters;
@@ -33,6 +34,8 @@ mod naming;
 mod node_side;
 mod ordering;
 mod peer_side;
+mod rare;
+mod requests;
 mod standing;
 mod tally;
 mod taps;
@@ -82,6 +85,10 @@ pub struct Cluster {
     tally: Tally,
     taps: taps::Taps,
     disasters: disasters::Disasters,
+    rare: rare::RareTriggers,
+    request_faults: requests::RequestFaults,
+    /// How long a storage completion waits for others at most.
+    batch_nanos: u64,
     phase: Phase,
     sent_pending: BTreeSet<(usize, ConnectionId)>,
     /// Who said last that it leads a partition, and where its epoch began.
@@ -125,6 +132,7 @@ impl Cluster {
                     starved: None,
                     busy_until: SimTime::START,
                     backlog: VecDeque::new(),
+                    completed: Vec::new(),
                     refusing: Door::default(),
                     hanging: Door::default(),
                     stopping: None,
@@ -160,6 +168,9 @@ impl Cluster {
             tally: Tally::default(),
             taps: taps::Taps::default(),
             disasters: disasters::Disasters::default(),
+            rare: rare::RareTriggers::default(),
+            request_faults: requests::RequestFaults::default(),
+            batch_nanos: 0,
             phase: Phase::SetUp,
             sent_pending: BTreeSet::new(),
             led_by: BTreeMap::new(),
@@ -371,6 +382,7 @@ impl Cluster {
                 incarnation,
                 connection,
             } => self.unreachable(node, incarnation, connection),
+            Happening::Completions { node } => self.feed_completions(node),
             Happening::CutOver => self.release_cuts(),
             Happening::Start { node } => self.start(node),
             Happening::Resume { node } => self.resume(node),

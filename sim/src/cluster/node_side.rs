@@ -146,7 +146,7 @@ impl Cluster {
         }
         self.notice_lies(node);
         match event {
-            DeviceEvent::Complete(completion) => self.feed(node, Input::Storage(completion)),
+            DeviceEvent::Complete(completion) => self.complete(node, completion),
             DeviceEvent::Later(at) => self.engine.schedule(at, Happening::Device { node, ticket }),
             DeviceEvent::Gone => {}
         }
@@ -207,6 +207,7 @@ impl Cluster {
         host.paused_until = None;
         host.busy_until = now;
         host.backlog.clear();
+        host.completed.clear();
         host.stopping = None;
         self.plan.forget_strikes(node);
         self.forget_dialled(node);
@@ -279,7 +280,7 @@ impl Cluster {
             match parcel {
                 Parcel::Knock(listener) => self.knock(node, link, listener),
                 Parcel::Frame(bytes, _) => {
-                    self.tap_request(&bytes);
+                    self.tap_request(node, &bytes);
                     self.feed(node, Input::Frame { connection, bytes });
                 }
                 Parcel::Closed => self.feed(node, Input::Closed { connection }),
@@ -441,6 +442,9 @@ impl Cluster {
                 return;
             }
         };
+        if side == Side::Dialer && !self.intercept_request(node, link, &bytes) {
+            return self.break_connection(node, connection);
+        }
         self.tally.frames += 1;
         self.engine.fold(link.0);
         self.engine.fold_bytes(&bytes);
@@ -518,7 +522,7 @@ impl Cluster {
 
     fn event(&mut self, node: usize, event: Event) {
         self.tap_event(&event);
-        *self.tally.events.entry(name_of(&event)).or_default() += 1;
+        self.count_on(node, name_of(&event));
         let host = &mut self.hosts[node];
         match &event {
             Event::Fatal { message } => host.last_words = Some(message.clone()),

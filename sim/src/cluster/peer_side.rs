@@ -65,7 +65,7 @@ impl Cluster {
                     self.hang_up(node, connection);
                     self.feed(node, Input::Closed { connection });
                 } else {
-                    self.feed(node, Input::Frame { connection, bytes });
+                    self.deliver_response(node, link, bytes);
                 }
             }
             Parcel::Closed => {

@@ -8,7 +8,7 @@ use seedlog_core::{
     event::{Event, StartReason},
     ids::{Epoch, NodeId, TopicName, TopicPartition},
     protocol::{ApiKey, messages::DeleteRecordsRequestData},
-    storage::{FileId, FileOp},
+    storage::{Completion, FileId, FileOp},
 };
 
 use super::{Cluster, host::Status};
@@ -43,25 +43,29 @@ impl Cluster {
                 let wall_ms = self.wall_ms(node);
                 self.jury.ghost_mut().see_clock(node, wall_ms);
             }
-            Input::Storage(completion) => {
-                if let Some((kind, path)) = self.hosts[node].device.take_injected(completion.id) {
-                    let now = self.now();
-                    self.jury
-                        .ghost_mut()
-                        .health
-                        .of_mut(node)
-                        .see_io_error(now, kind, &path);
+            Input::Storage(completion) => self.tap_completion(node, completion),
+            Input::StorageMany(completions) => {
+                for completion in completions {
+                    self.tap_completion(node, completion);
                 }
             }
             _ => {}
         }
     }
 
-    pub(super) fn tap_request(&mut self, frame: &Bytes) {
+    fn tap_completion(&mut self, node: usize, completion: &Completion) {
+        if let Some((kind, path)) = self.hosts[node].device.take_injected(completion.id) {
+            let now = self.now();
+            let health = self.jury.ghost_mut().health.of_mut(node);
+            health.see_io_error(now, kind, &path);
+        }
+    }
+
+    pub(super) fn tap_request(&mut self, node: usize, frame: &Bytes) {
         let Some(api) = short(frame, 0).and_then(ApiKey::from_i16) else {
             return;
         };
-        self.count(api.spec().name);
+        self.count_on(node, api.spec().name);
         if api != ApiKey::DeleteRecords {
             return;
         }
@@ -124,17 +128,19 @@ impl Cluster {
             FileOp::Remove { path }
                 if self.taps.is_timer && path.name().ends_with(".log.deleted") =>
             {
-                self.count("segment-removal")
+                self.count_on(node, "segment-removal")
             }
             FileOp::Rename { to, .. } if to.name().ends_with("-delete") => {
-                self.count("replica-deletion")
+                self.count_on(node, "replica-deletion")
             }
-            FileOp::RemoveDir { .. } if self.taps.is_timer => self.count("directory-removal"),
+            FileOp::RemoveDir { .. } if self.taps.is_timer => {
+                self.count_on(node, "directory-removal")
+            }
             FileOp::Rename { to, .. }
                 if to.relative().starts_with(METADATA_FOLDER)
                     && to.name().ends_with(".checkpoint") =>
             {
-                self.count("metadata-snapshot")
+                self.count_on(node, "metadata-snapshot")
             }
             _ => {}
         }

@@ -50,6 +50,17 @@ impl PlanRunner {
             .collect()
     }
 
+    /// Adds a fault that only its caller fires; returns its index.
+    pub(super) fn push(&mut self, what: Fault) -> usize {
+        let when = Trigger::At(0);
+        self.faults.push(Waiting {
+            planned: PlannedFault { when, what },
+            seen: 0,
+            done: false,
+        });
+        self.faults.len() - 1
+    }
+
     /// Returns the faults that wait for a trigger.
     pub(super) fn waiting_for(&self, trigger: &Trigger) -> Vec<usize> {
         let all = self.faults.iter().enumerate();

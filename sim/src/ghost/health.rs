@@ -235,6 +235,11 @@ impl Health {
                 };
                 self.of_mut(node).cut(at.plus_millis(for_ms));
             }
+            Fault::FailRequests { node, for_ms } => {
+                // It may break any number of connections.
+                self.of_mut(node).resets += 2;
+                self.of_mut(node).cut(at.plus_millis(for_ms));
+            }
             // Without one of its two ends, the rest of the cluster is whole.
             Fault::Cut { cut, for_ms }
             | Fault::Jam {

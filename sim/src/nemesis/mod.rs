@@ -29,6 +29,7 @@ mod flush_intervals;
 mod growth;
 mod moves;
 mod quorum;
+mod rare_paths;
 mod recreation;
 mod segments;
 mod transactions;
@@ -40,6 +41,7 @@ pub use cluster::cluster_swarm;
 pub use disasters::with_disasters;
 pub use failed_disks::with_failed_disk;
 pub use growth::with_growth;
+pub use rare_paths::with_rare_paths;
 pub use segments::with_bad_segments;
 pub use transactions::with_transactions;
 

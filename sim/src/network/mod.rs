@@ -288,13 +288,20 @@ impl Network {
     pub fn stall(&mut self, end: End, until: SimTime) -> usize {
         let links = self.links_of(end);
         for id in &links {
-            if let Some(link) = self.links.get_mut(id) {
-                for lane in &mut link.lanes {
-                    lane.stalled_until = lane.stalled_until.max(until);
-                }
-            }
+            self.stall_link(*id, until);
         }
         links.len()
+    }
+
+    pub(crate) fn stall_link(&mut self, id: LinkId, until: SimTime) {
+        for lane in self
+            .links
+            .get_mut(&id)
+            .into_iter()
+            .flat_map(|it| &mut it.lanes)
+        {
+            lane.stalled_until = lane.stalled_until.max(until);
+        }
     }
 
     /// Sends on what was blocked by cuts and stalls that are over.

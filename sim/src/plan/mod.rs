@@ -227,8 +227,37 @@ pub enum Fault {
         /// The files to draw from.
         file: Glob,
     },
+    /// Caps the brokers' internal batches, queues and caches, and starts producer ids, epochs and sequences near their limits.
+    /// It applies to the whole run, whatever the trigger.
+    SmallLimits {
+        /// The cap; 0 changes nothing.
+        to: u8,
+    },
+    /// From now on, all nodes get storage completions in batches. This never counts as an effective fault.
+    BatchCompletions {
+        /// How long a completion waits for others at most, in microseconds.
+        within_us: u64,
+    },
+    /// Up to three of each API's requests from this node to another are lost or delayed, lose their response or get an error.
+    FailRequests {
+        /// The sender.
+        node: usize,
+        /// For how long, in milliseconds.
+        for_ms: u64,
+    },
+    /// Waits for the next request, event or job of a rare kind on any node, and then injects the fault there.
+    AtRare {
+        /// How often that kind has occurred in the run at most, this time included.
+        seen_max: u64,
+        /// The delay, in microseconds.
+        after_us: u64,
+        /// What, with any node in it.
+        fault: Box<Self>,
+    },
 }
 
+/// The kind of [`Fault::FailRequests`].
+pub(crate) const REQUEST_FAILURE: &str = "request-failure";
 /// The kind of [`Fault::Recreate`].
 pub(crate) const RECREATION: &str = "recreation";
 /// The kind of [`Fault::Snapshot`].
@@ -281,6 +310,10 @@ impl Fault {
             Self::Cut { .. } => "cut",
             Self::Jam { .. } => "jam",
             Self::Limit { .. } => "limit",
+            Self::SmallLimits { .. } => "small-limits",
+            Self::BatchCompletions { .. } => "batch-completions",
+            Self::FailRequests { .. } => REQUEST_FAILURE,
+            Self::AtRare { .. } => "rare-operation",
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
@@ -310,6 +343,9 @@ impl Fault {
             | Self::Recreate { .. }
             | Self::Member { .. }
             | Self::AtStep(..)
+            | Self::AtRare { .. }
+            | Self::SmallLimits { .. }
+            | Self::BatchCompletions { .. }
             | Self::Audit { .. }
             | Self::LoseMajority { .. }
             | Self::Lull { .. } => None,
@@ -327,6 +363,7 @@ impl Fault {
             | Self::Snapshot { node }
             | Self::Restore { node, .. }
             | Self::NeverReturn { node }
+            | Self::FailRequests { node, .. }
             | Self::Link { node, .. } => Some(*node),
         }
     }

@@ -274,9 +274,9 @@ fn add_applications(
         for _ in 0..producers.count {
             let (number, stream) = next();
             let profile = profile(producers, targets, false);
-            cluster.add_application(Box::new(IdempotentProducer::new(
-                number, nodes, profile, stream,
-            )));
+            let mut producer = IdempotentProducer::new(number, nodes, profile, stream);
+            producer.start_near_limits(scenario.small_limit().is_some());
+            cluster.add_application(Box::new(producer));
         }
     }
     for _ in 0..applications.shipped_producers {

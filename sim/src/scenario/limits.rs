@@ -1,5 +1,7 @@
 //! The sizes of a scenario that a plan can reduce with [`Fault::Limit`].
 
+use std::num::NonZeroU8;
+
 use super::Scenario;
 use crate::plan::Fault;
 
@@ -29,11 +31,23 @@ impl Scenario {
                 });
             limits.fold(size, usize::min)
         });
+        if let Some(limit) = self.small_limit() {
+            scenario.planted = scenario.planted.with_small_limits(limit);
+            let slots = "max.incremental.fetch.session.cache.slots";
+            scenario = scenario.property(slots, &limit.to_string());
+        }
         scenario
             .plan
             .faults
             .retain(|fault| !matches!(fault.what, Fault::Limit { .. }));
         scenario
+    }
+
+    pub(crate) fn small_limit(&self) -> Option<NonZeroU8> {
+        self.plan.faults.iter().find_map(|fault| match fault.what {
+            Fault::SmallLimits { to } => NonZeroU8::new(to),
+            _ => None,
+        })
     }
 
     fn resize(&mut self, mut size: impl FnMut(&str, usize) -> usize) {
@@ -93,6 +107,7 @@ impl Scenario {
             count(self.targets().len(), "partition"),
             count(clients.map(|(_, size)| size).sum(), "client"),
         ];
+        facts.extend(self.small_limit().map(|to| format!("limits of {to}")));
         let bugs = seedlog_core::planted::Planted::ALL
             .into_iter()
             .filter(|bug| self.planted.has(*bug));

@@ -33,9 +33,11 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
     };
     let mut entry = match fault {
         _ if injected.is_skipped => Entry::new(Kind::Detail, format!("skipped fault: {text}")),
-        Fault::Aimed { .. } | Fault::AtStep(..) | Fault::Audit { .. } => {
-            Entry::new(Kind::Detail, text)
-        }
+        Fault::Aimed { .. }
+        | Fault::AtStep(..)
+        | Fault::AtRare { .. }
+        | Fault::BatchCompletions { .. }
+        | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
         _ => Entry {
             until,
             ..Entry::new(Kind::Fault, text)
@@ -122,6 +124,7 @@ fn wording(fault: &Fault, names: &Names) -> Wording {
             format!("recreates the topic of {}, absent", names.partition(*place)),
             pause_ms,
         ),
+        Fault::FailRequests { for_ms, .. } => lasting("some requests fail", for_ms),
         Fault::Lull { for_ms } => lasting("producers idle", for_ms),
         Fault::Aimed { at, fault } => (
             format!("{} aimed at {}", fault.kind(), names.describe(at)),

@@ -35,6 +35,7 @@ pub(crate) struct IdempotentProducer {
     /// When to request another producer id; `None` while a request is in flight.
     init_at: Option<Instant>,
     winding_down: bool,
+    is_near_limits: bool,
     observations: Vec<Observation>,
 }
 
@@ -94,8 +95,14 @@ impl IdempotentProducer {
             produce_at: Instant::ORIGIN,
             init_at: Some(Instant::ORIGIN),
             winding_down: false,
+            is_near_limits: false,
             observations: vec![Observation::Idempotent { producer }],
         }
+    }
+
+    /// Gives each new producer id one of the last epochs, and a sequence that soon wraps.
+    pub(crate) const fn start_near_limits(&mut self, is_near_limits: bool) {
+        self.is_near_limits = is_near_limits;
     }
 
     fn on_news(&mut self, now: Now, news: News<Request>) -> Result<(), String> {
@@ -134,7 +141,13 @@ impl IdempotentProducer {
         self.init_at = Some(now.instant.plus_millis(stream.within(500..=4_000)));
         for queue in &mut self.queues {
             if queue.next.is_none() || queue.batches.is_empty() && stream.one_in(8) {
-                queue.next = Some(Sequence { id, epoch, base: 0 });
+                let (epoch, base) = if self.is_near_limits {
+                    let epoch = i16::MAX - stream.pick(&[0, 1, 2]);
+                    (epoch, i32::MAX - stream.pick(&[0, 1, 10, 50]))
+                } else {
+                    (epoch, 0)
+                };
+                queue.next = Some(Sequence { id, epoch, base });
                 queue.previous = None;
             }
         }
@@ -281,7 +294,7 @@ impl IdempotentProducer {
             was_sent: false,
             created: now.instant,
         });
-        sequence.base += i32::from(count);
+        sequence.base = sequence.base.wrapping_add(count.into()) & i32::MAX;
     }
 
     /// Returns when the next batch is due, its target and its position in the queue.

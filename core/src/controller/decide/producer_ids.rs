@@ -4,6 +4,7 @@ use super::{Decision, brokers::check_broker_epoch};
 use crate::{
     controller::{Capability, image::MetadataImage, records::ProducerIdsV1},
     ids::NodeId,
+    planted::PlantedSet,
     protocol::{
         ErrorCode,
         messages::{AllocateProducerIdsRequestData, AllocateProducerIdsResponseData},
@@ -17,6 +18,7 @@ const BLOCK_LEN: i32 = 1000;
 pub(crate) fn allocate_producer_ids(
     image: &MetadataImage,
     request: &AllocateProducerIdsRequestData,
+    planted: PlantedSet,
 ) -> Decision<AllocateProducerIdsResponseData> {
     let response = AllocateProducerIdsResponseData::default;
     let reject = |error: ErrorCode| Decision::answer(response().with_error_code(error.code()));
@@ -26,14 +28,18 @@ pub(crate) fn allocate_producer_ids(
     if let Err(error) = check_broker_epoch(image, NodeId(request.broker_id), request.broker_epoch) {
         return reject(error.code);
     }
-    let start = image.next_producer_id();
-    let Some(next_producer_id) = start.checked_add(BLOCK_LEN.into()) else {
+    let (first, len) = match planted.small_limit() {
+        Some(limit) => (i64::from(i32::MAX - i32::from(limit)), limit.into()),
+        None => (0, BLOCK_LEN),
+    };
+    let start = image.next_producer_id().max(first);
+    let Some(next_producer_id) = start.checked_add(len.into()) else {
         return reject(ErrorCode::UnknownServerError);
     };
     Decision {
         records: vec![ProducerIdsV1 { next_producer_id }.into()],
         reply: response()
             .with_producer_id_start(start)
-            .with_producer_id_len(BLOCK_LEN),
+            .with_producer_id_len(len),
     }
 }

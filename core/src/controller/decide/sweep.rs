@@ -114,11 +114,12 @@ pub(super) fn restart_slice(
     broker: NodeId,
     is_clean: bool,
 ) -> Vec<Record> {
+    let limit = context.planted.limit(SLICE_PARTITIONS_MAX);
     let in_sync = image.partitions_in_sync_with(broker);
-    let mut keys: Vec<(Uuid, i32)> = in_sync.take(SLICE_PARTITIONS_MAX).collect();
+    let mut keys: Vec<(Uuid, i32)> = in_sync.take(limit).collect();
     if !is_clean && keys.is_empty() {
         let eligible = image.partitions_eligible_for(broker);
-        keys = eligible.take(SLICE_PARTITIONS_MAX).collect();
+        keys = eligible.take(limit).collect();
     }
     decide_each(image, context, None, keys, |proposal, _| {
         Some(Proposal {

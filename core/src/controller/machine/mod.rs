@@ -229,7 +229,7 @@ impl Controller {
                 assign_replicas_to_dirs(image, &self.context(), data).map(AnyReply::response)
             }
             AnyRequest::AllocateProducerIds(ref data) => {
-                allocate_producer_ids(image, data).map(AnyReply::response)
+                allocate_producer_ids(image, data, self.context().planted).map(AnyReply::response)
             }
             AnyRequest::CreateAcls(ref data) => acls::create(image, data).map(AnyReply::response),
             AnyRequest::DeleteAcls(ref data) => acls::delete(image, data).map(AnyReply::response),

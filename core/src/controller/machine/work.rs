@@ -174,7 +174,7 @@ impl Controller {
 
     /// Does one slice of what is left to do, and ends the turn.
     pub(super) fn work(&mut self, now: Instant) {
-        let mut budget = SLICE_PARTITIONS_MAX;
+        let mut budget = self.context().planted.limit(SLICE_PARTITIONS_MAX);
         while budget > 0
             && let Some(work) = self
                 .leading

@@ -2,7 +2,7 @@
 
 use super::{
     ADD_PARTITIONS_BATCHED_SINCE, admin,
-    state::{Blocked, Producer, State, Transaction},
+    state::{Blocked, EPOCH_MAX, Producer, State, Transaction},
 };
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
@@ -67,7 +67,11 @@ pub(super) fn apply(
             let current = (request.producer_id != NO_PRODUCER_ID)
                 .then_some((request.producer_id, request.producer_epoch));
             let is_v2 = context.image.supports(Capability::TransactionsV2);
+            let is_new = txn.producer_id == NO_PRODUCER_ID;
             txn.init(current, request.transaction_timeout_ms, is_v2, unused_ids)?;
+            if let Some(limit) = planted.small_limit().filter(|_| is_new) {
+                txn.epoch = EPOCH_MAX - i16::from(limit - 1) * 4;
+            }
         }
         RequestBody::AddPartitionsToTxn(request) => {
             return Ok(add_partitions(txn, context, request, version)?);

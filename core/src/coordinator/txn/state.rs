@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// The last epoch that a producer gets. The one above is kept for the marker that fences it.
-const EPOCH_MAX: i16 = i16::MAX - 1;
+pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;
 
 /// Numbered as in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

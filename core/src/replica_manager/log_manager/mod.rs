@@ -208,7 +208,7 @@ impl LogManager {
         }
         self.write_lowered_watermarks(env, partitions);
         while matches!(self.phase, Phase::Running)
-            && let Some(slot) = self.opener.next()
+            && let Some(slot) = self.opener.next(env.io.planted)
         {
             if partitions.open(&mut env.io, slot) {
                 self.opener.started(slot);

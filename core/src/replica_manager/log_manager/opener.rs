@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::replication::SlotId;
+use crate::{planted::PlantedSet, replication::SlotId};
 
 /// Half of the limit on all recoveries, so that a log that a request needs does not queue behind these.
 const CONCURRENT_MAX: usize = 64;
@@ -24,8 +24,8 @@ impl Opener {
     }
 
     /// Takes the next log to open, if another may be opened now.
-    pub(super) fn next(&mut self) -> Option<SlotId> {
-        if self.opening.len() >= CONCURRENT_MAX {
+    pub(super) fn next(&mut self, planted: PlantedSet) -> Option<SlotId> {
+        if self.opening.len() >= planted.limit(CONCURRENT_MAX) {
             return None;
         }
         self.waiting.pop_front()

@@ -3,7 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use super::{Context, Partitions};
-use crate::replication::{Partition, PartitionState, SlotId};
+use crate::{
+    planted::PlantedSet,
+    replication::{Partition, PartitionState, SlotId},
+};
 
 /// Large enough for the fsyncs of the recoveries to overlap.
 const CONCURRENT_MAX: usize = 128;
@@ -51,8 +54,12 @@ impl Partitions {
         }
     }
 
+    pub(crate) fn set_limits(&mut self, planted: PlantedSet) {
+        self.flusher.set_limit(planted);
+    }
+
     fn start_recoveries(&mut self, context: &mut Context<'_>) {
-        while self.opening.running.len() < CONCURRENT_MAX
+        while self.opening.running.len() < context.planted.limit(CONCURRENT_MAX)
             && let Some(slot) = self.opening.waiting.pop_front()
         {
             if self.with(context, slot, Partition::start_recovery) == Some(true) {

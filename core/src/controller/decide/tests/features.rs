@@ -68,7 +68,8 @@ fn allocate(desk: &mut Desk, epoch: i64) -> (i16, i64) {
     let request = AllocateProducerIdsRequestData::default()
         .with_broker_id(1)
         .with_broker_epoch(epoch);
-    let reply = desk.decide(|image, _, _| allocate_producer_ids(image, &request));
+    let reply =
+        desk.decide(|image, context, _| allocate_producer_ids(image, &request, context.planted));
     (reply.error_code, reply.producer_id_start)
 }
 

@@ -1,0 +1,133 @@
+//! Fails requests between nodes. Each API gets the same share, so that a rare request fails as surely as a Fetch.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use seedlog_core::{
+    broker::Input,
+    ids::ConnectionId,
+    protocol::{
+        ApiKey, ErrorCode, FRAME_PREFIX_BYTES, ResponseBody, encode_response, messages as m,
+    },
+};
+
+use super::{Cluster, Happening, inject::Effect};
+use crate::{network::LinkId, plan::REQUEST_FAILURE, time::SimTime, trace::What};
+
+/// How many requests of one API a fault hits at most.
+const FAILURES_MAX: u8 = 3;
+
+#[derive(Debug, Default)]
+pub(super) struct RequestFaults {
+    /// By sender: when its fault ends, and the failures of each API so far.
+    armed: BTreeMap<usize, (SimTime, BTreeMap<i16, u8>)>,
+    /// By link and correlation id, the responses that are lost (`None`) or replaced.
+    doomed: BTreeMap<(LinkId, i32), Option<Bytes>>,
+}
+
+impl RequestFaults {
+    pub(super) fn heal(&mut self) {
+        *self = Self::default();
+    }
+}
+
+impl Cluster {
+    pub(super) fn fail_requests(&mut self, node: usize, for_ms: u64) -> Effect {
+        let until = self.now().plus_millis(for_ms);
+        let armed = (until, BTreeMap::new());
+        self.request_faults.armed.insert(node, armed);
+        Effect::Later
+    }
+
+    /// Decides the fate of a request that `node` is about to send; returns whether it is sent.
+    pub(super) fn intercept_request(&mut self, node: usize, link: LinkId, frame: &Bytes) -> bool {
+        let now = self.now();
+        let armed = self.request_faults.armed.get_mut(&node);
+        let Some((until, failures)) = armed.filter(|(until, _)| now < *until) else {
+            return true;
+        };
+        let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame[FRAME_PREFIX_BYTES..].first_chunk()
+        else {
+            return true;
+        };
+        let (key, until) = (i16::from_be_bytes([k0, k1]), *until);
+        let count = failures.entry(key).or_default();
+        let api = ApiKey::from_i16(key).filter(|_| *count < FAILURES_MAX);
+        let Some(api) = api.filter(|_| self.chance.one_in(2)) else {
+            return true;
+        };
+        *count += 1;
+        self.tally.fault(REQUEST_FAILURE).effective += 1;
+        let id = i32::from_be_bytes([c0, c1, c2, c3]);
+        let error = *self
+            .chance
+            .pick(&[ErrorCode::RequestTimedOut, ErrorCode::NotController]);
+        let (fate, is_sent) = match (self.chance.below(5), error_response(api, error)) {
+            (0 | 1, Some(body)) => {
+                let frame = encode_response(i16::from_be_bytes([v0, v1]), id, body);
+                let frame = frame.expect("the sender knows this version");
+                let response = Some(frame.slice(FRAME_PREFIX_BYTES..));
+                self.request_faults.doomed.insert((link, id), response);
+                ("gets an error after it took effect", true)
+            }
+            (0 | 2, _) => {
+                self.request_faults.doomed.insert((link, id), None);
+                ("loses its response", true)
+            }
+            (1 | 3, _) => {
+                let late = now.plus_millis(self.chance.magnitude(10..=10_000));
+                self.network.stall_link(link, late.min(until));
+                self.engine.schedule(late.min(until), Happening::CutOver);
+                ("is delayed", true)
+            }
+            _ => ("is lost", false),
+        };
+        let (name, id) = (api.spec().name, self.hosts[node].seat.id);
+        self.trace_line(|| What::Fault(format!("a {name} request of broker {id} {fate}")));
+        is_sent
+    }
+
+    /// Returns a response as its receiver gets it; `None` if the connection breaks first.
+    pub(super) fn intercept_response(&mut self, link: LinkId, frame: Bytes) -> Option<Bytes> {
+        let id = frame.first_chunk().copied().map_or(-1, i32::from_be_bytes);
+        let doomed = self.request_faults.doomed.remove(&(link, id));
+        doomed.unwrap_or(Some(frame))
+    }
+
+    /// Closes a connection that a node has dialled. The node learns of it after its current step.
+    pub(super) fn break_connection(&mut self, node: usize, connection: ConnectionId) {
+        self.hang_up(node, connection);
+        let incarnation = self.hosts[node].incarnation;
+        let closed = Happening::Unreachable {
+            node,
+            incarnation,
+            connection,
+        };
+        self.engine.schedule_in(0, closed);
+    }
+
+    pub(super) fn deliver_response(&mut self, node: usize, link: LinkId, bytes: Bytes) {
+        let connection = self.links_of_nodes[&link];
+        match self.intercept_response(link, bytes) {
+            Some(bytes) => self.feed(node, Input::Frame { connection, bytes }),
+            None => self.break_connection(node, connection),
+        }
+    }
+}
+
+/// The response of a controller that lost its leadership, or timed out, before the request's records were committed.
+fn error_response(api: ApiKey, error: ErrorCode) -> Option<ResponseBody> {
+    macro_rules! failed {
+        ($response:ident) => {
+            Some(m::$response::default().with_error_code(error.code()).into())
+        };
+    }
+    match api {
+        ApiKey::AlterPartition => failed!(AlterPartitionResponseData),
+        ApiKey::AllocateProducerIds => failed!(AllocateProducerIdsResponseData),
+        ApiKey::AssignReplicasToDirs => failed!(AssignReplicasToDirsResponseData),
+        ApiKey::BrokerHeartbeat => failed!(BrokerHeartbeatResponseData),
+        ApiKey::BrokerRegistration => failed!(BrokerRegistrationResponseData),
+        _ => None,
+    }
+}
