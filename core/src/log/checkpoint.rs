@@ -1,9 +1,8 @@
-//! Kafka's text checkpoint files: a version, a count, then one entry a line.
+//! Kafka's text checkpoint files: a version, a count, then one entry per line.
 //!
 //! Offset checkpoints (`recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`,
-//! `replication-offset-checkpoint`) hold `topic partition offset`; `leader-epoch-checkpoint` holds `epoch offset`. Parsing
-//! is strict about the count, so that a file cut short is seen as damaged and never as complete, and it allocates no more
-//! than the text is long.
+//! `replication-offset-checkpoint`) hold `topic partition offset`; `leader-epoch-checkpoint` holds `epoch offset`. The
+//! parser checks the count, so it detects a truncated file. Its allocations are bounded by the file size.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,30 +15,30 @@ const VERSION: &str = "0";
 /// Why a checkpoint file cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
-    /// The bytes are not text.
+    /// The file is not UTF-8.
     #[error("not UTF-8 text")]
     NotText,
-    /// The first line is not a version that is known.
+    /// The first line is not a supported version.
     #[error("unknown version")]
     Version,
     /// The second line is not a count.
     #[error("no entry count")]
     Count,
-    /// There are fewer or more entries than the count says.
+    /// The number of entries differs from the count.
     #[error("the entry count does not match the entries")]
     CountMismatch,
     /// A line cannot be parsed.
     #[error("line {line} cannot be parsed")]
     Line {
-        /// Its number, from 1.
+        /// The line number, starting at 1.
         line: usize,
     },
 }
 
-/// Writes an offset checkpoint.
+/// Encodes an offset checkpoint.
 #[must_use]
 pub fn encode_offsets(offsets: &BTreeMap<TopicPartition, Offset>) -> String {
-    let mut text = head(offsets.len());
+    let mut text = header(offsets.len());
     for (partition, offset) in offsets {
         line(
             &mut text,
@@ -49,7 +48,7 @@ pub fn encode_offsets(offsets: &BTreeMap<TopicPartition, Offset>) -> String {
     text
 }
 
-/// Reads an offset checkpoint.
+/// Parses an offset checkpoint.
 pub fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, Offset>, CheckpointError> {
     let mut offsets = BTreeMap::new();
     let count = parse_lines(bytes, |fields| {
@@ -70,17 +69,17 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, Offset>, C
     }
 }
 
-/// Writes a leader epoch checkpoint.
+/// Encodes a leader epoch checkpoint.
 #[must_use]
 pub fn encode_epochs(entries: &[(Epoch, Offset)]) -> String {
-    let mut text = head(entries.len());
+    let mut text = header(entries.len());
     for (epoch, start) in entries {
         line(&mut text, format_args!("{epoch} {start}"));
     }
     text
 }
 
-/// Reads a leader epoch checkpoint; both columns must grow from line to line.
+/// Parses a leader epoch checkpoint. Epochs and offsets must both be strictly increasing.
 pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(Epoch, Offset)>, CheckpointError> {
     let mut entries: Vec<(Epoch, Offset)> = Vec::new();
     parse_lines(bytes, |fields| {
@@ -88,17 +87,17 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(Epoch, Offset)>, CheckpointErro
             return None;
         };
         let entry = (Epoch(epoch.parse().ok()?), start.parse::<Offset>().ok()?);
-        let grows = entries
+        let is_increasing = entries
             .last()
             .map_or(entry.0.0 >= 0 && entry.1 >= 0, |last| {
                 entry.0 > last.0 && entry.1 > last.1
             });
-        grows.then(|| entries.push(entry))
+        is_increasing.then(|| entries.push(entry))
     })?;
     Ok(entries)
 }
 
-fn head(count: usize) -> String {
+fn header(count: usize) -> String {
     format!("{VERSION}\n{count}\n")
 }
 
@@ -107,10 +106,10 @@ fn line(text: &mut String, entry: std::fmt::Arguments<'_>) {
     let _ = writeln!(text, "{entry}");
 }
 
-/// Feeds each entry's fields to `take`, which returns `None` for a line it cannot use; returns the count.
+/// Passes each entry's fields to `parse_entry`, which returns `None` for an invalid line. Returns the entry count.
 fn parse_lines(
     bytes: &[u8],
-    mut take: impl FnMut(&[&str]) -> Option<()>,
+    mut parse_entry: impl FnMut(&[&str]) -> Option<()>,
 ) -> Result<usize, CheckpointError> {
     let text = std::str::from_utf8(bytes).map_err(|_| CheckpointError::NotText)?;
     let mut lines = text.lines();
@@ -121,7 +120,7 @@ fn parse_lines(
         .next()
         .and_then(|count| count.parse().ok())
         .ok_or(CheckpointError::Count)?;
-    // The last entry counts only with its line end: a number cut in the middle is still a number.
+    // Require the final newline: a truncated number would still parse.
     if count > 0 && !text.ends_with('\n') {
         return Err(CheckpointError::CountMismatch);
     }
@@ -135,7 +134,7 @@ fn parse_lines(
                 .ok_or(CheckpointError::Line { line: at + 3 })? = field;
             used += 1;
         }
-        take(&fields[..used]).ok_or(CheckpointError::Line { line: at + 3 })?;
+        parse_entry(&fields[..used]).ok_or(CheckpointError::Line { line: at + 3 })?;
         seen += 1;
     }
     if seen == count {
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn offset_checkpoint_is_kafkas_text() {
+    fn offset_checkpoint_format_matches_kafka() {
         let offsets = BTreeMap::from([(partition("orders", 0), 17), (partition("users", 3), 0)]);
         let text = encode_offsets(&offsets);
         assert_eq!(text, "0\n2\norders 0 17\nusers 3 0\n");
@@ -165,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn epoch_checkpoint_is_kafkas_text() {
+    fn epoch_checkpoint_format_matches_kafka() {
         let entries = vec![(Epoch(0), 0), (Epoch(3), 42)];
         let text = encode_epochs(&entries);
         assert_eq!(text, "0\n2\n0 0\n3 42\n");
@@ -174,14 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn epoch_checkpoint_that_does_not_grow_is_damaged() {
+    fn epoch_checkpoint_that_does_not_increase_is_rejected() {
         let bad = Err(CheckpointError::Line { line: 4 });
         assert_eq!(parse_epochs(b"0\n2\n1 5\n1 6\n"), bad);
         assert_eq!(parse_epochs(b"0\n2\n1 5\n2 5\n"), bad);
     }
 
     #[test]
-    fn every_cut_of_a_checkpoint_is_seen() {
+    fn truncated_checkpoint_is_rejected() {
         let text = "0\n2\norders 0 17\nusers 3 25\n";
         for len in 0..text.len() {
             assert!(parse_offsets(&text.as_bytes()[..len]).is_err(), "{len}");
@@ -189,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_an_error_and_never_a_panic() {
+    fn corruption_is_an_error_and_never_a_panic() {
         assert_eq!(parse_offsets(&[0xff]), Err(CheckpointError::NotText));
         assert_eq!(parse_offsets(b"1\n0\n"), Err(CheckpointError::Version));
         assert_eq!(parse_offsets(b"0\n-1\n"), Err(CheckpointError::Count));

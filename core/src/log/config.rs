@@ -1,33 +1,33 @@
-//! What a log is told: its settings, and what the broker already knows when it opens one.
+//! The configuration of a log, and the checkpointed state that it is opened with.
 
 use crate::ids::{Offset, Uuid};
 
-/// The settings of one log, parsed; Kafka's names with underscores.
+/// The configuration of one log. Fields are named after Kafka's topic configs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
-    /// `segment.bytes`: a segment never grows past it.
+    /// `segment.bytes`: the size at which a segment is rolled.
     pub segment_bytes: u32,
     /// `segment.ms`: a segment older than this is rolled by the next append.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: up to this much is taken off `segment.ms`, differently for each segment.
+    /// `segment.jitter.ms`: the maximum per-segment jitter subtracted from `segment.ms`.
     pub segment_jitter_ms: i64,
-    /// `index.interval.bytes`: how far apart index entries lie.
+    /// `index.interval.bytes`: the distance between index entries.
     pub index_interval_bytes: u32,
     /// `segment.index.bytes`: a segment is rolled when one of its indexes would grow past it.
     pub segment_index_bytes: u32,
-    /// `retention.ms`, -1 for ever.
+    /// `retention.ms`; -1 for no limit.
     pub retention_ms: i64,
-    /// `retention.bytes`, -1 for any size.
+    /// `retention.bytes`; -1 for no limit.
     pub retention_bytes: i64,
     /// `file.delete.delay.ms`: how long a removed segment stays as `.deleted`.
     pub file_delete_delay_ms: u64,
-    /// `max.message.bytes`: the usual upper bound of a batch, used to size reads; never to refuse stored data.
+    /// `max.message.bytes`: used to size reads, never to reject a stored batch.
     pub max_message_bytes: u32,
-    /// Whether `cleanup.policy` names `delete`: only then retention applies.
+    /// Whether `cleanup.policy` includes `delete`, which enables retention.
     pub delete: bool,
-    /// Whether `cleanup.policy` names `compact`: offsets may have gaps.
+    /// Whether `cleanup.policy` includes `compact`, which allows offset gaps.
     pub compact: bool,
-    /// Whether appends stop before the disk is full, so that there is room for what frees space.
+    /// Whether appends fail before the disk is full, reserving space for the operations that free it.
     pub leaves_reserve: bool,
 }
 
@@ -51,22 +51,23 @@ impl Default for LogConfig {
     }
 }
 
-/// What the broker's checkpoints say about a log before it is opened.
+/// The broker's checkpointed state for a log that is about to be opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OpenHint {
-    /// `log-start-offset-checkpoint`: offsets below are gone, whatever the files still hold.
+    /// From `log-start-offset-checkpoint`: records below it are deleted, even if their segments still exist.
     pub log_start: Offset,
-    /// `recovery-point-offset-checkpoint`: every record below it was synced, with its indexes and epochs. Recovery reads what
-    /// lies past it.
+    /// From `recovery-point-offset-checkpoint`: records below it are durable, with their index and epoch entries.
+    /// Recovery scans from here.
     pub recovery_point: Offset,
-    /// `synced-marks`: every record below it was synced, whatever became of its index entries. Damage below this mark, or
-    /// below the recovery point, is never cut. 0 when nothing is known.
+    /// The flushed offset from `synced-marks`, or 0 if unknown: records below it are durable, but their index entries
+    /// may not be. Recovery never truncates corruption below this offset or below the recovery point.
     pub synced: Offset,
-    /// The clean-shutdown marker was found: the log ends at `recovery_point` and nothing needs to be read.
+    /// The clean shutdown file was found: the log ends at `recovery_point` and needs no scan.
     pub clean: bool,
-    /// Create the folder when it does not exist, for the topic with this id.
+    /// The topic id with which to create the directory if it does not exist.
     pub fresh: Option<Uuid>,
-    /// Another topic may have had the folder under the same name. A folder that does not name this topic is this topic's only if
-    /// `synced` says so; else [`LogEvent::Foreign`](super::LogEvent::Foreign) follows instead of an open log.
+    /// The directory may belong to an earlier topic of the same name. If it lacks this topic's id, only `synced` can
+    /// attribute it to this topic; otherwise the log emits [`LogEvent::Foreign`](super::LogEvent::Foreign) instead of
+    /// opening.
     pub shared_name: bool,
 }

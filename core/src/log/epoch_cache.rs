@@ -1,33 +1,31 @@
-//! The leader epochs of a log and where each begins (KIP-101).
+//! The leader epoch cache: the start offset of each leader epoch (KIP-101).
 //!
-//! Both columns grow strictly. The table must equal the one recomputed from the batches, plus the entry of the current
-//! leadership: it is trimmed by every truncation and every move of the log start, even when no record goes with it.
+//! Epochs and offsets are strictly increasing. The cache must equal the one rebuilt from the batches, plus an entry for
+//! the current leader epoch. Every truncation and every change of the log start offset therefore trims it, even if no
+//! record is removed.
 
 use crate::ids::{Epoch, Offset};
 
-/// The table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct EpochCache {
     entries: Vec<(Epoch, Offset)>,
 }
 
 impl EpochCache {
-    /// Takes a parsed checkpoint, whose columns grow.
+    /// Creates the cache from a parsed checkpoint, whose entries are strictly increasing.
     pub(super) const fn from_entries(entries: Vec<(Epoch, Offset)>) -> Self {
         Self { entries }
     }
 
-    /// Returns the entries in order.
     pub(super) fn entries(&self) -> &[(Epoch, Offset)] {
         &self.entries
     }
 
-    /// Returns the latest epoch.
     pub(super) fn latest(&self) -> Option<Epoch> {
         self.entries.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Notes that `epoch` begins at `start`; entries that contradict it go. Returns whether anything changed.
+    /// Records that `epoch` starts at `start`, and removes conflicting entries. Returns whether the cache changed.
     pub(super) fn assign(&mut self, epoch: Epoch, start: Offset) -> bool {
         if epoch.0 < 0 || start < 0 {
             return false;
@@ -49,7 +47,7 @@ impl EpochCache {
         true
     }
 
-    /// Removes the entries that begin at or after `end`. Returns whether anything changed.
+    /// Removes the epochs that start at or above `end`. Returns whether the cache changed.
     pub(super) fn truncate_from_end(&mut self, end: Offset) -> bool {
         let keep = self.entries.partition_point(|(_, start)| *start < end);
         let changed = keep < self.entries.len();
@@ -57,7 +55,8 @@ impl EpochCache {
         changed
     }
 
-    /// Removes what lies wholly before `start`, whose epoch then begins there. Returns whether anything changed.
+    /// Removes the epochs below `start`, and moves the epoch that contains it to `start`. Returns whether the cache
+    /// changed.
     pub(super) fn truncate_from_start(&mut self, start: Offset) -> bool {
         let below = self.entries.partition_point(|(_, first)| *first <= start);
         let Some(last_below) = below.checked_sub(1) else {
@@ -71,24 +70,22 @@ impl EpochCache {
         true
     }
 
-    /// Forgets everything.
     pub(super) fn clear(&mut self) {
         self.entries.clear();
     }
 
-    /// Returns the epoch that holds `offset`, `None` before the first entry.
+    /// Returns the epoch of `offset`; `None` below the first entry.
     pub(super) fn epoch_for(&self, offset: Offset) -> Option<Epoch> {
         let below = self.entries.partition_point(|(_, first)| *first <= offset);
         below.checked_sub(1).map(|at| self.entries[at].0)
     }
 
-    /// Returns the first entry.
     pub(super) fn earliest(&self) -> Option<(Epoch, Offset)> {
         self.entries.first().copied()
     }
 
-    /// Answers OffsetForLeaderEpoch: the largest known epoch at most `epoch`, and where it ends. `None` where Kafka
-    /// answers with undefined epoch and offset.
+    /// Returns the largest epoch at or below `epoch` and its end offset, for OffsetForLeaderEpoch. `None` corresponds
+    /// to Kafka's undefined epoch and offset.
     pub(super) fn end_of(&self, epoch: Epoch, log_end: Offset) -> Option<(Epoch, Offset)> {
         if epoch.0 < 0 {
             return None;
@@ -123,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn both_columns_stay_strictly_increasing() {
+    fn epochs_and_offsets_stay_strictly_increasing() {
         let mut cache = cache(&[(0, 0), (2, 10)]);
         assert!(!cache.assign(Epoch(2), 15), "the epoch already began");
         assert!(cache.assign(Epoch(3), 10), "epoch 2 stayed empty");
@@ -133,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn truncation_trims_entries_even_when_no_record_goes() {
+    fn truncation_trims_entries_even_when_no_record_is_removed() {
         let mut cache = cache(&[(0, 0), (1, 10), (2, 20)]);
         assert!(cache.truncate_from_end(20));
         assert_eq!(entries(&cache), [(0, 0), (1, 10)]);
@@ -141,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn start_move_keeps_the_epoch_of_the_new_start() {
+    fn new_log_start_offset_keeps_its_epoch() {
         let mut cache = cache(&[(0, 0), (1, 10), (2, 20)]);
         assert!(cache.truncate_from_start(15));
         assert_eq!(entries(&cache), [(1, 15), (2, 20)]);

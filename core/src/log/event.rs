@@ -1,4 +1,4 @@
-//! What a log says to its host, and what a host asks of it.
+//! The requests, results and events that a log exchanges with its host.
 
 use bytes::Bytes;
 
@@ -12,79 +12,79 @@ use crate::{
 
 use super::scan::{BatchFacts, HEADER_BYTES};
 
-/// What every call that may do something needs: the time, where to submit file operations, where to say what happened.
+/// The environment of a call into a log: the time, the storage queue and the event sink.
 #[derive(Debug)]
 pub struct LogContext<'a> {
-    /// Both clocks.
+    /// The monotonic and wall clocks.
     pub now: Now,
-    /// File operations on their way out.
+    /// The queue for submitting file operations.
     pub storage: &'a mut StorageQueue,
-    /// What the log has to say.
+    /// The events that the log emits.
     pub events: &'a mut Vec<LogEvent>,
-    /// Historical bugs switched on; always none in a release.
+    /// The enabled planted bugs; always empty in a release.
     pub planted: PlantedSet,
 }
 
-/// The caller's number for a read or look-up; unique among those in flight on one log.
+/// The caller's id for a read or lookup; unique among those in flight on one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReadId(pub u64);
 
-/// Something that happened in a log.
+/// An event that a log emits to its host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogEvent {
-    /// Recovery is done: the log can be read and appended to.
+    /// Recovery is complete: the log accepts reads and appends.
     Opened {
-        /// First offset.
+        /// The log start offset.
         start: Offset,
-        /// One past the last offset.
+        /// The log end offset.
         end: Offset,
-        /// Whether batches were read and checked.
+        /// Whether recovery scanned and verified batches.
         recovered: bool,
-        /// The topic id that the folder names, if it does.
+        /// The topic id from `partition.metadata`, if any.
         topic_id: Option<Uuid>,
     },
     /// Every record below `end` is in the page cache.
     Written {
-        /// The new written end.
+        /// The offset below which all writes have completed.
         end: Offset,
     },
-    /// Index entries of a segment that takes no more records are written. The next start reads the segment unless they are durable: a
-    /// flush is wanted whatever the rule.
+    /// The indexes of a rolled segment are written. The host should flush under any flush policy, because the next
+    /// startup scans the segment unless they are durable.
     SealWritten,
-    /// Everything from `from` on could not be written and is undone; the log end is `from` again.
+    /// A write failed. The batches at or above `from` are rolled back, and the log end offset is `from` again.
     AppendFailed {
-        /// First offset undone.
+        /// The first offset that was rolled back.
         from: Offset,
-        /// Why.
+        /// The storage error.
         fault: StorageFault,
     },
-    /// A pending read ended.
+    /// A pending read completed.
     ReadDone {
-        /// The caller's number.
+        /// The id of the request.
         id: ReadId,
-        /// What was read.
+        /// The batches, or the error.
         result: Result<FetchSlice, ReadError>,
     },
-    /// A pending look-up ended.
+    /// A pending lookup completed.
     LookupDone {
-        /// The caller's number.
+        /// The id of the request.
         id: ReadId,
-        /// What was found.
+        /// The matching record if there is one, or the error.
         result: Result<Option<FoundOffset>, ReadError>,
     },
-    /// Retention no longer keeps what lies below `start`. Nothing has changed: make the new start durable, then call
-    /// [`Log::delete_before`](super::Log::delete_before).
+    /// The records below `start` have exceeded retention. The log is unchanged: the host must make the new log start
+    /// offset durable, then call [`Log::delete_before`](super::Log::delete_before).
     RetentionDue {
-        /// The start that retention leaves.
+        /// The new log start offset.
         start: Offset,
-        /// Which rule.
+        /// The retention limit that was exceeded.
         reason: StartReason,
     },
-    /// The log start moved.
+    /// The log start offset changed.
     StartMoved {
-        /// The new start.
+        /// The new log start offset.
         start: Offset,
-        /// Why.
+        /// The cause of the change.
         reason: StartReason,
     },
     /// The entry of an epoch is durable in `leader-epoch-checkpoint`.
@@ -92,46 +92,46 @@ pub enum LogEvent {
         /// The latest durable epoch.
         epoch: Epoch,
     },
-    /// A truncation asked for is complete.
+    /// A requested truncation is complete.
     Truncated {
-        /// The log end.
+        /// The log end offset.
         end: Offset,
     },
-    /// Everything asked for by a close is written and durable.
+    /// A requested close is complete, and all its writes are durable.
     Closed,
-    /// The log cannot be served any more. Nothing but `delete` is possible.
+    /// The log is offline and can only be deleted.
     Offline {
-        /// The file at fault.
+        /// The affected file.
         file: FilePath,
-        /// Position of the damage, where it is known.
+        /// The position of the corruption, if known.
         at: Option<u64>,
-        /// What is wrong.
+        /// The cause.
         reason: OfflineReason,
     },
-    /// The folder is not this topic's, and nothing in it was touched. Nothing is possible any more: the host puts the folder
-    /// aside, clears what checkpoints say under its name, and begins with a new log.
+    /// The directory belongs to another topic and was not modified. This log is unusable: the host must move the
+    /// directory aside, clear the partition's checkpoint entries and create a new log.
     Foreign {
-        /// The topic that the folder names, if it names one.
+        /// The topic id from `partition.metadata`, if any.
         owner: Option<Uuid>,
-        /// Whether it holds no record at all.
+        /// Whether the directory contains no records.
         is_empty: bool,
     },
-    /// A sync of this log failed: what is durable in the whole log directory is unknown.
+    /// An fsync failed, so the durable state of the whole log directory is unknown.
     SyncFailed {
-        /// What was synced.
+        /// The file or directory of the fsync.
         path: FilePath,
-        /// Why it failed.
+        /// The storage error.
         fault: StorageFault,
     },
-    /// The log is being deleted, and the name of its folder is durably free.
+    /// The log is being deleted. Its directory is durably renamed, so the name can be reused.
     Unlinked,
     /// A whole-log deletion is complete: nothing is left on disk.
     Deleted,
-    /// For people and checkers; to be passed on as it is.
+    /// An event for operators and checkers, which the host forwards unchanged.
     Notice(Event),
 }
 
-/// One whole validated batch, as header and records, about to be appended.
+/// A validated batch to append, split into header and records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendBatch {
     /// The header; base offset and leader epoch are overwritten.
@@ -141,7 +141,7 @@ pub struct AppendBatch {
 }
 
 impl AppendBatch {
-    /// Splits the bytes of exactly one batch; `None` when their number is not what the header says.
+    /// Splits exactly one batch; `None` if the header is invalid or its size does not match.
     #[must_use]
     pub fn split(bytes: &Bytes) -> Option<Self> {
         let head = *bytes.first_chunk::<HEADER_BYTES>()?;
@@ -162,7 +162,7 @@ impl From<crate::batch::Batch> for AppendBatch {
     }
 }
 
-/// An append that was taken: its offsets are assigned and its write is submitted.
+/// An accepted append: its offsets are assigned and its write is submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
@@ -171,11 +171,11 @@ pub struct Appended {
     pub last_offset: Offset,
     /// The broker's timestamp, when the batch carries one (`LogAppendTime`).
     pub log_append_time: Option<Timestamp>,
-    /// The log start at that moment.
+    /// The log start offset at the time of the append.
     pub log_start: Offset,
 }
 
-/// An append that was not taken; nothing changed.
+/// Why an append was rejected. The log is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The log is not open yet, or is being truncated; try again.
@@ -184,72 +184,72 @@ pub enum AppendError {
     /// The log went offline.
     #[error("the log is offline")]
     Offline,
-    /// The batch is not one, or its last offset does not fit.
+    /// The batch is invalid, or its last offset overflows.
     #[error("not a batch that can be appended")]
     Malformed,
     /// The epoch is older than one that this log has seen.
     #[error("epoch {given} is older than {latest}")]
     StaleEpoch {
-        /// What was given.
+        /// The leader epoch of the append.
         given: Epoch,
-        /// The latest known.
+        /// The latest leader epoch of the log.
         latest: Epoch,
     },
     /// A batch with preassigned offsets does not continue the log.
     #[error("offset {found} does not continue the log at {expected}")]
     Unordered {
-        /// The log end.
+        /// The log end offset.
         expected: Offset,
         /// The batch's base offset.
         found: Offset,
     },
 }
 
-/// A read.
+/// A request to read batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequest {
-    /// Where to begin; inside a batch returns that batch.
+    /// The first offset to read. An offset inside a batch returns the whole batch.
     pub offset: Offset,
-    /// How many bytes at most.
+    /// The maximum size of the result.
     pub max_bytes: u32,
     /// Whether the first batch is returned whole even if it is larger than `max_bytes`.
     pub min_one_batch: bool,
     /// No record at or past this offset is returned, nor any byte of its batch.
     pub limit: Offset,
-    /// Records below are never cut off again, so that a range of the file may stand for them. Whoever promises a range of
-    /// what lies past it promises bytes that a truncation may replace; so that is always answered with bytes.
+    /// Records below this offset are never truncated, so they may be returned as a file range. Later records are always
+    /// copied, because a truncation could replace the bytes before a range is sent.
     pub settled: Offset,
-    /// The caller's number.
+    /// The id for [`LogEvent::ReadDone`].
     pub id: ReadId,
 }
 
 impl ReadRequest {
-    /// Returns below which offset a range of the file may be the answer.
+    /// Returns the offset below which the result may be a file range.
     pub(super) fn range_limit(&self) -> Offset {
         self.limit.min(self.settled)
     }
 }
 
-/// How a read began.
+/// The immediate result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadOutcome {
-    /// It is done.
+    /// The read completed.
     Ready(FetchSlice),
     /// [`LogEvent::ReadDone`] follows.
     Pending,
-    /// It cannot be done.
+    /// The read failed.
     Failed(ReadError),
 }
 
-/// Why nothing can be read.
+/// Why a read or lookup failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is below the start or past the end.
+    /// The offset is below the log start offset or above the log end offset.
     #[error("offset is not within [{start}, {end}]")]
     OutOfRange {
-        /// The log start.
+        /// The log start offset.
         start: Offset,
-        /// The log end.
+        /// The log end offset.
         end: Offset,
     },
     /// The log is not open yet, or is being truncated; try again.
@@ -258,7 +258,7 @@ pub enum ReadError {
     /// The log went offline.
     #[error("the log is offline")]
     Offline,
-    /// A batch found by its header holds records that cannot be unpacked or parsed.
+    /// The records of a batch cannot be decompressed or parsed.
     #[error("records cannot be read")]
     Unreadable,
 }
@@ -266,22 +266,22 @@ pub enum ReadError {
 /// Whole batches, in order, from one segment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchSlice {
-    /// The bytes.
+    /// The data, as buffers or file ranges.
     pub parts: Vec<Part>,
-    /// How many there are.
+    /// The total size in bytes.
     pub size: usize,
-    /// Base offset of the first batch; the offset asked for when there is none.
+    /// The base offset of the first batch; the requested offset if the slice is empty.
     pub base_offset: Offset,
-    /// Offset after the last batch; the offset asked for when there is none.
+    /// The offset after the last batch; the requested offset if the slice is empty.
     pub next_offset: Offset,
 }
 
-/// What a look-up asks for.
+/// The target of a lookup, as in ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookupTarget {
-    /// The log start (-2).
+    /// The log start offset (-2).
     Earliest,
-    /// The log end (-1).
+    /// The log end offset (-1).
     Latest,
     /// The record with the largest timestamp (-3).
     MaxTimestamp,
@@ -289,24 +289,24 @@ pub enum LookupTarget {
     Timestamp(i64),
 }
 
-/// How a look-up began.
+/// The immediate result of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LookupOutcome {
-    /// It is done; `None` when no record fits.
+    /// The lookup completed; `None` if no record matches.
     Ready(Option<FoundOffset>),
     /// [`LogEvent::LookupDone`] follows.
     Pending,
-    /// It cannot be done.
+    /// The lookup failed.
     Failed(ReadError),
 }
 
-/// A record found by a look-up.
+/// A record found by a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
     /// Its offset.
     pub offset: Offset,
     /// Its timestamp, -1 for the start and the end of the log.
     pub timestamp: i64,
-    /// The epoch of its leader, where known.
+    /// Its leader epoch, if known.
     pub epoch: Option<Epoch>,
 }

@@ -1,6 +1,6 @@
-//! How far an index file is written, cut and durable.
+//! Tracks the writes, truncations and fsyncs of an index file.
 
-/// How far one of the two files is.
+/// The I/O state of one index file, in entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Progress {
     /// Entries whose write was submitted.
@@ -9,46 +9,45 @@ pub(super) struct Progress {
     pub(super) written: usize,
     /// Entries known to be durable.
     pub(super) durable: usize,
-    /// Entries that may stand in the file, those of failed and repeated writes included.
-    reach: usize,
-    /// The file's generation at the last cut, until that is durable. A cut that a power loss undoes brings entries of
-    /// batches back that are no longer there.
-    cut: Option<u32>,
-    /// Whether that cut completed.
-    is_cut_done: bool,
+    /// An upper bound on the entries in the file, including those of failed and retried writes.
+    extent: usize,
+    /// The file's generation after the last truncation, until that is durable. A power loss that undoes a truncation
+    /// restores the entries of removed batches.
+    truncation: Option<u32>,
+    is_truncation_done: bool,
 }
 
 impl Progress {
-    /// A file that holds nothing.
+    /// An empty file.
     pub(super) const NONE: Self = Self::all(0);
 
-    /// A file that holds this many entries, durably.
+    /// A file with this many durable entries.
     pub(super) const fn all(entries: usize) -> Self {
         Self {
             submitted: entries,
             written: entries,
             durable: entries,
-            reach: entries,
-            cut: None,
-            is_cut_done: false,
+            extent: entries,
+            truncation: None,
+            is_truncation_done: false,
         }
     }
 
-    /// Notes that entries up to this one are being written.
+    /// Records a submitted write of the entries below `upto`.
     pub(super) fn submit(&mut self, upto: usize) {
         self.submitted = upto;
-        self.reach = self.reach.max(upto);
+        self.extent = self.extent.max(upto);
     }
 
-    /// Takes back what is not known to be written: it will be submitted again.
+    /// Resets the incomplete writes, so that their entries are submitted again.
     pub(super) const fn forget_submitted(&mut self) {
         self.submitted = self.written;
     }
 
-    /// Shortens the file to `len` entries; returns whether it must be cut. What is in flight counts as not written: the
-    /// cut comes after it, whether it succeeds or not.
+    /// Shortens the index to `len` entries; returns whether the file must be truncated. In-flight writes count as
+    /// unwritten, because the truncation follows them whether or not they succeed.
     pub(super) fn shorten(&mut self, len: usize) -> bool {
-        if self.submitted <= len && self.reach <= len {
+        if self.submitted <= len && self.extent <= len {
             return false;
         }
         self.written = self.written.min(len);
@@ -57,42 +56,46 @@ impl Progress {
         true
     }
 
-    /// Notes that the file is about to be cut to what is known to be written.
+    /// Records that the file is about to be truncated to its completed writes.
     pub(super) const fn cut_to_written(&mut self) {
         self.submitted = self.written;
-        self.reach = self.written;
+        self.extent = self.written;
     }
 
-    /// Notes that a cut was submitted, after which the file has this generation.
+    /// Records a submitted truncation, after which the file has this generation.
     pub(super) const fn cut_submitted(&mut self, generation: u32) {
-        self.cut = Some(generation);
-        self.is_cut_done = false;
+        self.truncation = Some(generation);
+        self.is_truncation_done = false;
     }
 
-    /// Notes that a cut completed, and those before it.
+    /// Records that this truncation and all earlier ones completed.
     pub(super) fn cut_completed(&mut self, generation: u32) {
-        self.is_cut_done |= self.cut == Some(generation);
+        self.is_truncation_done |= self.truncation == Some(generation);
     }
 
-    /// Notes that a cut is durable, or that there was no file to cut.
+    /// Records that a truncation is durable, or that the file did not exist.
     pub(super) fn cut_over(&mut self, generation: Option<u32>) {
-        if generation.is_some() && self.cut == generation {
-            self.cut = None;
+        if generation.is_some() && self.truncation == generation {
+            self.truncation = None;
         }
     }
 
-    /// Returns the cut that a sync submitted now would make durable.
+    /// Returns the truncation that an fsync submitted now would make durable.
     pub(super) const fn completed_cut(&self) -> Option<u32> {
-        if self.is_cut_done { self.cut } else { None }
+        if self.is_truncation_done {
+            self.truncation
+        } else {
+            None
+        }
     }
 
-    /// Returns whether a sync would make anything durable.
+    /// Returns whether the file needs an fsync.
     pub(super) const fn is_unsynced(&self) -> bool {
         self.written > self.durable || self.completed_cut().is_some()
     }
 
-    /// Returns whether exactly this many entries stand in the file, durably.
+    /// Returns whether the file durably contains exactly this many entries.
     pub(super) const fn is_durable(&self, entries: usize) -> bool {
-        self.durable == entries && self.cut.is_none()
+        self.durable == entries && self.truncation.is_none()
     }
 }

@@ -1,15 +1,15 @@
-//! Bisection over an index file by bounded reads: the cost does not grow with the log, and nothing is mapped or kept.
+//! Binary search over an index file with bounded reads, instead of mapping or caching the file.
 
-/// How many entries one read brings at most; the smallest range worth bisecting further.
+/// The maximum number of entries per read.
 const BLOCK_ENTRIES: u32 = 512;
 
 /// A search for the last entry whose key is at most the target, and for the entry after it.
 #[derive(Clone, Debug)]
 pub(super) struct IndexSearch<E> {
     target: i64,
-    /// Entries below are at most the target.
+    /// Entries below this index are at most the target.
     low: u32,
-    /// Entries from here on are above the target.
+    /// Entries at or above this index exceed the target.
     high: u32,
     /// The entry before `low`, once seen.
     floor: Option<E>,
@@ -17,22 +17,18 @@ pub(super) struct IndexSearch<E> {
     ceiling: Option<E>,
 }
 
-/// What to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SearchStep {
-    /// Read this many entries from this one on and feed them.
+    /// Read `count` entries starting at index `first`, and pass them to [`IndexSearch::feed`].
     Read {
-        /// Number of the first entry.
         first: u32,
-        /// How many.
         count: u32,
     },
-    /// The search is over.
     Done,
 }
 
 impl<E: Copy> IndexSearch<E> {
-    /// Begins a search over a file of `entries` entries.
+    /// Starts a search over a file of `entries` entries.
     pub(super) const fn new(target: i64, entries: u32) -> Self {
         Self {
             target,
@@ -43,25 +39,24 @@ impl<E: Copy> IndexSearch<E> {
         }
     }
 
-    /// Says which entries to read next.
     pub(super) const fn step(&self) -> SearchStep {
-        let left = self.high - self.low;
-        if left == 0 {
+        let remaining = self.high - self.low;
+        if remaining == 0 {
             return SearchStep::Done;
         }
-        if left <= BLOCK_ENTRIES {
+        if remaining <= BLOCK_ENTRIES {
             return SearchStep::Read {
                 first: self.low,
-                count: left,
+                count: remaining,
             };
         }
         SearchStep::Read {
-            first: self.low + (left - BLOCK_ENTRIES) / 2,
+            first: self.low + (remaining - BLOCK_ENTRIES) / 2,
             count: BLOCK_ENTRIES,
         }
     }
 
-    /// Takes the entries asked for, with their keys. False when they cannot be part of a sorted index.
+    /// Narrows the search with the requested entries. Returns false if they are incomplete or unsorted.
     pub(super) fn feed(&mut self, entries: &[E], key: impl Fn(&E) -> i64) -> bool {
         let SearchStep::Read { first, count } = self.step() else {
             return false;
@@ -87,7 +82,7 @@ impl<E: Copy> IndexSearch<E> {
         true
     }
 
-    /// Returns the last entry at most the target.
+    /// Returns the last entry at or below the target.
     pub(super) const fn floor(&self) -> Option<E> {
         self.floor
     }
@@ -129,9 +124,9 @@ mod tests {
     }
 
     #[test]
-    fn entries_out_of_order_are_refused() {
+    fn unsorted_entries_are_rejected() {
         let mut search = IndexSearch::new(5, 3);
         assert!(!search.feed(&[1, 3, 2], |key| *key));
-        assert!(!search.feed(&[1, 3], |key| *key), "fewer than asked for");
+        assert!(!search.feed(&[1, 3], |key| *key), "fewer than requested");
     }
 }

@@ -1,9 +1,10 @@
-//! The indexes of a segment that is still growing, or whose index files are not durable yet.
+//! The in-memory indexes of the active segment, or of a segment whose index files are not durable yet.
 //!
-//! Entries are decided batch by batch exactly as Kafka decides them, kept in memory, and written to the files in chunks.
+//! Entries are added at the same batches as in Kafka, and written to the files in chunks.
+//!
 //! **The offset index on disk never runs ahead of the time index**: an offset entry is written only after the time
-//! entries of its moment are durable. So whoever finds an offset entry after a power loss may believe the time index up
-//! to it, and recovery need not read what lies below.
+//! entries up to it are durable. After a power loss, recovery can therefore trust the time index up to the last offset
+//! entry, and need not scan the batches below it.
 
 use bytes::Bytes;
 
@@ -16,16 +17,15 @@ use super::{
     time_index::{TIME_ENTRY_BYTES, TimeEntry},
 };
 
-/// The largest timestamp of a segment and the last offset of the batch that has it.
+/// The max timestamp of a segment and the last offset of the batch that contains it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MaxTimestamp {
-    /// The timestamp, -1 for none.
+    /// -1 if no batch has a timestamp.
     pub(super) timestamp: i64,
-    /// The offset.
     pub(super) offset: Offset,
 }
 
-/// What an append changed, so that a failed write can be taken back.
+/// The index state before an append, used to roll back a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct IndexMark {
     offsets: usize,
@@ -34,23 +34,22 @@ pub(super) struct IndexMark {
     max: MaxTimestamp,
 }
 
-/// Both indexes of one segment.
+/// The offset index and time index of one segment.
 #[derive(Clone, Debug)]
 pub(super) struct MemoryIndex {
     base: Offset,
     offsets: Vec<OffsetEntry>,
     times: Vec<TimeEntry>,
-    /// Bytes since the batch of the last entry began, that batch included.
+    /// Bytes from the start of the last indexed batch to the end of the segment.
     bytes_since: u64,
     max: MaxTimestamp,
     pub(super) offset_file: Progress,
     pub(super) time_file: Progress,
-    /// Offset entries whose time entries are covered by `time_file.submitted`, `.written` and `.durable`.
+    /// The number of offset entries whose time entries are submitted, written and durable.
     covered: Progress,
 }
 
 impl MemoryIndex {
-    /// Makes empty indexes for a segment.
     pub(super) const fn new(base: Offset) -> Self {
         Self {
             base,
@@ -67,9 +66,9 @@ impl MemoryIndex {
         }
     }
 
-    /// Takes over entries that stand, durable, at the front of the files.
+    /// Resumes from entries that are already durable at the start of the files.
     ///
-    /// `bytes_since` is the distance from the last entry's batch to the end of what the entries describe.
+    /// `bytes_since` is the distance from the last indexed batch to the position where indexing resumes.
     pub(super) fn resume(
         base: Offset,
         offsets: Vec<OffsetEntry>,
@@ -92,8 +91,8 @@ impl MemoryIndex {
         index
     }
 
-    /// Notes a batch about to stand at `position`. As in Kafka, an entry is added once more than `interval` bytes have
-    /// passed since the batch of the last one began.
+    /// Indexes a batch that is about to be appended. As in Kafka, adds an entry once more than `interval` bytes were
+    /// appended since the last one.
     pub(super) fn on_batch(&mut self, batch: NewBatch, interval: u32) {
         if batch.max_timestamp > self.max.timestamp {
             self.max = MaxTimestamp {
@@ -114,12 +113,12 @@ impl MemoryIndex {
         self.bytes_since += u64::from(batch.size);
     }
 
-    /// Adds the largest timestamp, as Kafka does when a segment is rolled or closed.
+    /// Appends the max timestamp to the time index, as Kafka does when a segment is rolled or closed.
     pub(super) fn finish(&mut self) {
         self.push_time();
     }
 
-    /// Returns what to restore when the batch about to be noted cannot be written.
+    /// Returns the state to restore if the write of the next batch fails.
     pub(super) const fn mark(&self) -> IndexMark {
         IndexMark {
             offsets: self.offsets.len(),
@@ -129,23 +128,23 @@ impl MemoryIndex {
         }
     }
 
-    /// Takes everything back since `mark`. Returns the lengths to which the offset and the time file must be cut.
+    /// Rolls back to `mark`. Returns the lengths to truncate the offset and time index files to, if they need it.
     pub(super) fn restore(&mut self, mark: IndexMark) -> (Option<u64>, Option<u64>) {
         self.offsets.truncate(mark.offsets);
         self.times.truncate(mark.times);
         self.bytes_since = mark.bytes_since;
         self.max = mark.max;
         self.covered.shorten(mark.offsets);
-        let offset_cut = self.offset_file.shorten(mark.offsets);
-        let time_cut = self.time_file.shorten(mark.times);
+        let offset_truncation = self.offset_file.shorten(mark.offsets);
+        let time_truncation = self.time_file.shorten(mark.times);
         (
-            offset_cut.then(|| bytes_of(self.offset_file.written, OFFSET_ENTRY_BYTES)),
-            time_cut.then(|| bytes_of(self.time_file.written, TIME_ENTRY_BYTES)),
+            offset_truncation.then(|| entry_position(self.offset_file.written, OFFSET_ENTRY_BYTES)),
+            time_truncation.then(|| entry_position(self.time_file.written, TIME_ENTRY_BYTES)),
         )
     }
 
-    /// Keeps the entries of batches that end below `end`, and forgets what came after the last of them: the batches from
-    /// there on must be noted again. Returns that entry's position and last offset.
+    /// Removes the entries at or above `end`. Returns the position and offset of the last remaining entry; the caller
+    /// must index the batches from there again.
     pub(super) fn truncate_to(&mut self, end: Offset) -> Option<(u32, Offset)> {
         let base = self.base;
         let offsets = self
@@ -172,29 +171,29 @@ impl MemoryIndex {
         last.map(|entry| (entry.position, entry.offset(base)))
     }
 
-    /// Returns the lengths that the offset and the time file have when all submitted writes are done.
+    /// Returns the sizes of the offset and time index files once all submitted writes complete.
     pub(super) fn file_lens(&self) -> (u64, u64) {
         (
-            bytes_of(self.offset_file.submitted, OFFSET_ENTRY_BYTES),
-            bytes_of(self.time_file.submitted, TIME_ENTRY_BYTES),
+            entry_position(self.offset_file.submitted, OFFSET_ENTRY_BYTES),
+            entry_position(self.time_file.submitted, TIME_ENTRY_BYTES),
         )
     }
 
-    /// Returns the length of what is known to be written to one of the files.
+    /// Returns the size of an index file, counting only completed writes.
     pub(super) fn written_len(&self, kind: FileKind) -> u64 {
         match kind {
-            FileKind::OffsetIndex => bytes_of(self.offset_file.written, OFFSET_ENTRY_BYTES),
-            FileKind::TimeIndex => bytes_of(self.time_file.written, TIME_ENTRY_BYTES),
+            FileKind::OffsetIndex => entry_position(self.offset_file.written, OFFSET_ENTRY_BYTES),
+            FileKind::TimeIndex => entry_position(self.time_file.written, TIME_ENTRY_BYTES),
             FileKind::Log => 0,
         }
     }
 
-    /// Takes the time entries that were not written yet: position in the file and bytes.
+    /// Returns the file position and bytes of the unsubmitted time entries, and marks them submitted.
     pub(super) fn take_times(&mut self) -> Option<(u64, Bytes)> {
         self.covered.submitted = self.offsets.len();
         let from = self.time_file.submitted;
         if from == self.times.len() {
-            // Nothing to write: the offset entries are covered as far as what was written is.
+            // No new time entries, so the new offset entries depend only on earlier writes.
             if self.time_file.written == from {
                 self.covered.written = self.covered.submitted;
             }
@@ -208,10 +207,10 @@ impl MemoryIndex {
             entry.encode(&mut out);
         }
         self.time_file.submit(self.times.len());
-        Some((bytes_of(from, TIME_ENTRY_BYTES), out.into()))
+        Some((entry_position(from, TIME_ENTRY_BYTES), out.into()))
     }
 
-    /// Takes the offset entries that may be written now.
+    /// Like [`Self::take_times`], for the offset entries whose time entries are durable.
     pub(super) fn take_offsets(&mut self) -> Option<(u64, Bytes)> {
         let from = self.offset_file.submitted;
         let to = self.covered.durable;
@@ -223,75 +222,75 @@ impl MemoryIndex {
             entry.encode(&mut out);
         }
         self.offset_file.submit(to);
-        Some((bytes_of(from, OFFSET_ENTRY_BYTES), out.into()))
+        Some((entry_position(from, OFFSET_ENTRY_BYTES), out.into()))
     }
 
-    /// Notes that the time entries submitted so far are written.
+    /// Records a completed write of the first `upto` time entries, which cover `covered` offset entries.
     pub(super) fn times_written(&mut self, upto: usize, covered: usize) {
         self.time_file.written = self.time_file.written.max(upto);
         self.covered.written = self.covered.written.max(covered.min(self.offsets.len()));
     }
 
-    /// Notes that offset entries are written.
+    /// Records a completed write of the first `upto` offset entries.
     pub(super) fn offsets_written(&mut self, upto: usize) {
         self.offset_file.written = self.offset_file.written.max(upto);
     }
 
-    /// Notes that a write failed: it will be submitted again.
+    /// Records a failed write, so that its entries are submitted again.
     pub(super) const fn write_failed(&mut self) {
         self.time_file.forget_submitted();
         self.offset_file.forget_submitted();
         self.covered.forget_submitted();
     }
 
-    /// Returns what a sync submitted now would make durable.
+    /// Returns the state that an fsync submitted now would make durable.
     pub(super) const fn synced_by_now(&self) -> SyncedIndex {
         SyncedIndex {
             offsets: self.offset_file.written,
             times: self.time_file.written,
             covered: self.covered.written,
-            offset_cut: self.offset_file.completed_cut(),
-            time_cut: self.time_file.completed_cut(),
+            offset_truncation: self.offset_file.completed_cut(),
+            time_truncation: self.time_file.completed_cut(),
         }
     }
 
-    /// Notes a completed sync.
+    /// Records a completed fsync.
     pub(super) fn synced(&mut self, upto: SyncedIndex) {
         let times = upto.times.min(self.times.len());
         let offsets = self.offsets.len();
         self.time_file.durable = self.time_file.durable.max(times);
         self.offset_file.durable = self.offset_file.durable.max(upto.offsets.min(offsets));
         self.covered.durable = self.covered.durable.max(upto.covered.min(offsets));
-        self.offset_file.cut_over(upto.offset_cut);
-        self.time_file.cut_over(upto.time_cut);
+        self.offset_file.cut_over(upto.offset_truncation);
+        self.time_file.cut_over(upto.time_truncation);
     }
 
-    /// Returns whether the time file, and whether the offset file, holds written bytes that are not durable.
+    /// Returns whether the time index file and the offset index file, in that order, need an fsync.
     pub(super) const fn unsynced(&self) -> (bool, bool) {
         (self.time_file.is_unsynced(), self.offset_file.is_unsynced())
     }
 
-    /// Returns whether every entry is durable in its file, and nothing else stands there.
+    /// Returns whether both files durably contain exactly these entries.
     pub(super) const fn is_durable(&self) -> bool {
         self.offset_file.is_durable(self.offsets.len())
             && self.time_file.is_durable(self.times.len())
     }
 
-    /// Notes that a cut of one of the files was submitted, after which the file has this generation.
+    /// Records a submitted truncation, after which the file has this generation.
     pub(super) fn cut_submitted(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
             file.cut_submitted(generation);
         }
     }
 
-    /// Notes that a cut of one of the files completed, and those before it.
+    /// Records that this truncation and all earlier ones completed.
     pub(super) fn cut_completed(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
             file.cut_completed(generation);
         }
     }
 
-    /// Notes that there was no file to cut.
+    /// Records that the file to truncate did not exist.
     pub(super) fn cut_void(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
             file.cut_over(Some(generation));
@@ -328,7 +327,7 @@ impl MemoryIndex {
         self.max
     }
 
-    /// Returns an offset relative to the base, where the format can hold it.
+    /// Returns `offset` relative to the base offset; `None` if the index format cannot represent it.
     pub(super) fn relative(&self, offset: Offset) -> Option<u32> {
         relative(self.base, offset)
     }
@@ -346,14 +345,14 @@ impl MemoryIndex {
     }
 }
 
-/// What a sync made durable.
+/// The index state that an fsync makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct SyncedIndex {
     offsets: usize,
     times: usize,
     covered: usize,
-    offset_cut: Option<u32>,
-    time_cut: Option<u32>,
+    offset_truncation: Option<u32>,
+    time_truncation: Option<u32>,
 }
 
 /// A batch about to be indexed.
@@ -365,14 +364,14 @@ pub(super) struct NewBatch {
     pub(super) max_timestamp: i64,
 }
 
-/// Returns an offset relative to a base, where the format can hold it.
+/// Returns `offset` relative to `base`; `None` if the index format cannot represent it.
 pub(super) fn relative(base: Offset, offset: Offset) -> Option<u32> {
     let relative = i32::try_from(offset.checked_sub(base)?).ok()?;
     u32::try_from(relative).ok()
 }
 
-fn bytes_of(entries: usize, each: usize) -> u64 {
-    u64::try_from(entries * each).unwrap_or(u64::MAX)
+fn entry_position(entries: usize, entry_bytes: usize) -> u64 {
+    u64::try_from(entries * entry_bytes).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -431,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn restore_takes_back_entries_and_cuts_what_was_written() {
+    fn restore_rolls_back_entries_and_truncates_the_files() {
         let mut index = MemoryIndex::new(0);
         index.on_batch(batch(0, 0, 1), 50);
         index.on_batch(batch(1, 100, 2), 50);
@@ -441,7 +440,7 @@ mod tests {
         assert_eq!(
             index.restore(mark),
             (None, Some(0)),
-            "nothing is known to be written"
+            "no write has completed"
         );
         assert_eq!(index.max().timestamp, 2);
         assert_eq!(index.times().len(), 1);

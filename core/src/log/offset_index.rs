@@ -1,24 +1,22 @@
-//! The offset index of a segment: a batch's last offset and where the batch begins.
+//! The sparse offset index of a segment: maps a batch's last offset to its file position.
 //!
-//! Sparse and sorted; eight bytes an entry, both columns big-endian and relative: the offset to the segment's base, the
-//! position to the start of the `.log` file.
+//! An entry is two big-endian 32-bit integers: the offset relative to the segment's base offset, and the position in
+//! the `.log` file.
 
 use crate::ids::Offset;
 
-/// Bytes of one entry.
 pub(super) const OFFSET_ENTRY_BYTES: usize = 8;
 
-/// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetEntry {
-    /// Last offset of the batch, counted from the segment's base.
+    /// The batch's last offset, relative to the segment's base offset.
     pub(super) relative: u32,
-    /// Where the batch begins in the `.log` file.
+    /// The batch's position in the `.log` file.
     pub(super) position: u32,
 }
 
 impl OffsetEntry {
-    /// Reads the entry at the front of `bytes`.
+    /// Decodes the first entry of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let entry: &[u8; OFFSET_ENTRY_BYTES] = bytes.first_chunk()?;
         let [a, b, c, d, e, f, g, h] = *entry;
@@ -28,7 +26,6 @@ impl OffsetEntry {
         })
     }
 
-    /// Appends the entry's bytes.
     pub(super) fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.relative.to_be_bytes());
         out.extend_from_slice(&self.position.to_be_bytes());
@@ -40,28 +37,28 @@ impl OffsetEntry {
     }
 }
 
-/// Finds the last entry whose offset is at most `offset`: where a search forward for it begins.
+/// Returns the last entry at or below `offset`, where a forward scan for that offset starts.
 pub(super) fn floor(entries: &[OffsetEntry], base: Offset, offset: Offset) -> Option<OffsetEntry> {
     let after = entries.partition_point(|entry| entry.offset(base) <= offset);
     after.checked_sub(1).map(|at| entries[at])
 }
 
-/// Decodes entries up to the first one that cannot follow its predecessor or lies past the end of the log file.
+/// Decodes entries up to the first that is out of order or points past the end of the log file.
 ///
-/// The flag says whether the whole file was consumed, that is, whether nothing in it was wrong.
+/// The flag is true if the whole file is valid.
 pub(super) fn decode_prefix(bytes: &[u8], log_len: u64) -> (Vec<OffsetEntry>, bool) {
     let mut entries: Vec<OffsetEntry> = Vec::with_capacity(bytes.len() / OFFSET_ENTRY_BYTES);
     for chunk in bytes.chunks(OFFSET_ENTRY_BYTES) {
         let Some(entry) = OffsetEntry::decode(chunk) else {
             return (entries, false);
         };
-        // The first batch never has an entry: zeros are what a lost write leaves.
-        let follows = entries.last().map_or(entry.position > 0, |last| {
+        // The first batch never has an entry, so position 0 indicates zeros from a lost write.
+        let is_ordered = entries.last().map_or(entry.position > 0, |last| {
             entry.relative > last.relative && entry.position > last.position
         });
-        let is_within =
+        let is_in_bounds =
             u64::from(entry.position) < log_len && i32::try_from(entry.relative).is_ok();
-        if !follows || !is_within {
+        if !is_ordered || !is_in_bounds {
             return (entries, false);
         }
         entries.push(entry);
@@ -100,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_stops_at_the_first_entry_that_cannot_be() {
+    fn decoding_stops_at_the_first_invalid_entry() {
         let good = [entry(4, 100), entry(9, 200)];
         assert_eq!(decode_prefix(&bytes(&good), 300), (good.to_vec(), true));
         let mut zeros = bytes(&good);
@@ -108,8 +105,8 @@ mod tests {
         assert_eq!(decode_prefix(&zeros, 300), (good.to_vec(), false));
         assert_eq!(decode_prefix(&bytes(&good), 200), (vec![good[0]], false));
         assert_eq!(decode_prefix(&[0; 16], 300), (Vec::new(), false));
-        let mut cut = bytes(&good);
-        cut.truncate(11);
-        assert_eq!(decode_prefix(&cut, 300), (vec![good[0]], false));
+        let mut truncated = bytes(&good);
+        truncated.truncate(11);
+        assert_eq!(decode_prefix(&truncated, 300), (vec![good[0]], false));
     }
 }

@@ -1,18 +1,18 @@
-//! `partition.metadata`: which topic a folder belongs to, by id, so that a topic created anew under an old name is not
-//! mistaken for the old one.
+//! `partition.metadata`: the topic id of a partition directory, which distinguishes a recreated topic from its
+//! predecessor.
 
 use crate::ids::Uuid;
 
-/// The file's name within the partition's folder.
+/// The file name within the partition directory.
 pub const FILE_NAME: &str = "partition.metadata";
 
-/// Writes the file's text.
+/// Returns the file's content.
 #[must_use]
 pub fn encode(topic_id: Uuid) -> String {
     format!("version: 0\ntopic_id: {topic_id}")
 }
 
-/// Reads the topic id, `None` when the file is not one of version 0 with an id.
+/// Parses the topic id; `None` unless the file has version 0 and a non-zero id.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Option<Uuid> {
     let text = std::str::from_utf8(bytes).ok()?;
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_kafkas() {
+    fn format_matches_kafka() {
         let id = Uuid::METADATA_TOPIC;
         let text = encode(id);
         assert_eq!(text, "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ");
@@ -37,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn every_cut_is_seen() {
+    fn truncated_file_is_rejected() {
         let text = encode(Uuid::METADATA_TOPIC);
         for len in 0..text.len() {
             assert_eq!(parse(&text.as_bytes()[..len]), None, "{len}");

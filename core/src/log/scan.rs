@@ -1,42 +1,41 @@
-//! Walking stored batches, and the rules by which each must continue the one before.
+//! Parses stored batches and checks that their offsets and leader epochs are in order.
 
 use crate::{
     batch::{BatchHeader, HEADER_SIZE, TimestampType},
     ids::{Epoch, Offset},
 };
 
-/// Bytes of a batch header.
+/// The size of a batch header.
 pub const HEADER_BYTES: usize = HEADER_SIZE;
 
-const CRC_AT: usize = 17;
-const ATTRIBUTES_AT: usize = 21;
+const CRC_POSITION: usize = 17;
+const ATTRIBUTES_POSITION: usize = 21;
 
-/// What a log needs to know of a batch.
+/// The header fields that the log uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchFacts {
     /// Offset of the first record.
     pub(super) base: Offset,
     /// Offset of the last record.
     pub(super) last: Offset,
-    /// Bytes of header and records.
+    /// The size in bytes, including the header.
     pub(super) size: u32,
-    /// The epoch of the leader that appended it.
+    /// The partition leader epoch.
     pub(super) epoch: Epoch,
-    /// The largest timestamp.
     pub(super) max_timestamp: i64,
-    /// Whether the timestamp is the broker's.
+    /// Whether the timestamp type is `LogAppendTime`.
     pub(super) log_append_time: bool,
 }
 
 impl BatchFacts {
-    /// Reads a header; `None` when it cannot be one.
+    /// Parses a batch header; `None` if it is invalid.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let header = BatchHeader::read(bytes).ok()?;
         let (base, delta) = (header.base_offset(), header.last_offset_delta());
         let last = header.last_offset()?;
-        let is_batch = base >= 0 && delta >= 0 && last < i64::MAX;
+        let is_valid = base >= 0 && delta >= 0 && last < i64::MAX;
         let size = u32::try_from(header.total_size()).ok()?;
-        is_batch.then(|| Self {
+        is_valid.then(|| Self {
             base,
             last,
             size,
@@ -52,31 +51,31 @@ impl BatchFacts {
     }
 }
 
-/// Returns whether the checksum of a whole batch fits its bytes.
+/// Returns whether the CRC of a complete batch is valid.
 pub(super) fn crc_fits(batch: &[u8]) -> bool {
     let stored = batch
-        .get(CRC_AT..)
+        .get(CRC_POSITION..)
         .and_then(|rest| rest.first_chunk::<4>())
         .map(|crc| u32::from_be_bytes(*crc));
-    let computed = batch.get(ATTRIBUTES_AT..).map(crc32c::crc32c);
+    let computed = batch.get(ATTRIBUTES_POSITION..).map(crc32c::crc32c);
     stored.is_some() && stored == computed
 }
 
-/// What stands at a position of a chunk of a `.log` file.
+/// The result of parsing one batch from a chunk of a `.log` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// A whole batch; its checksum was not looked at.
+    /// A complete batch. Its CRC is not verified.
     Batch(BatchFacts),
-    /// The chunk ends here, or within a batch of at least `need` bytes that may go on after the chunk.
+    /// The chunk ends before the batch does, and the file is long enough to contain the rest.
     Cut {
-        /// Bytes to read from this position on to see the whole batch, as far as known.
+        /// The minimum number of bytes to read from this position.
         need: u32,
     },
-    /// No batch.
+    /// An invalid header, or a batch that extends past the end of the file.
     Bad,
 }
 
-/// Looks at the front of `bytes`, of which the file holds `file_left`.
+/// Parses the first batch of `bytes`. The file has `file_left` bytes from this position.
 pub(super) fn look(bytes: &[u8], file_left: u64) -> Found {
     let need = if bytes.len() < HEADER_BYTES {
         61
@@ -96,35 +95,35 @@ pub(super) fn look(bytes: &[u8], file_left: u64) -> Found {
     }
 }
 
-/// How the next batch must continue those before it.
+/// The offsets and leader epoch that the next batch must have.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chain {
-    /// The offset that the next batch begins with, where known.
+    /// The expected base offset, if known.
     next: Option<Offset>,
-    /// The last offset that the next batch must have, where an index entry says so.
+    /// The expected last offset, if the position came from an index entry.
     last: Option<Offset>,
     epoch: Epoch,
-    may_skip: bool,
+    allows_gaps: bool,
 }
 
 impl Chain {
-    /// Expects a batch that begins with `next`; `may_skip` for compacted logs.
-    pub(super) const fn at(next: Offset, may_skip: bool) -> Self {
+    /// Expects a batch with base offset `next`, or a higher one if `allows_gaps`.
+    pub(super) const fn at(next: Offset, allows_gaps: bool) -> Self {
         Self {
             next: Some(next),
             last: None,
             epoch: Epoch(-1),
-            may_skip,
+            allows_gaps,
         }
     }
 
-    /// Expects a batch that ends with `last`, as an index entry says.
-    pub(super) const fn ending(last: Offset, may_skip: bool) -> Self {
+    /// Expects a batch with last offset `last`, taken from an index entry.
+    pub(super) const fn ending(last: Offset, allows_gaps: bool) -> Self {
         Self {
             next: None,
             last: Some(last),
             epoch: Epoch(-1),
-            may_skip,
+            allows_gaps,
         }
     }
 
@@ -133,18 +132,18 @@ impl Chain {
         self.next = Some(base);
     }
 
-    /// Returns the offset that the next batch begins with, where known.
+    /// Returns the expected base offset, if known.
     pub(super) const fn next(&self) -> Option<Offset> {
         self.next
     }
 
-    /// Takes the next batch; false when it cannot stand here.
+    /// Advances past `batch`; returns false if its offsets or leader epoch are out of order.
     pub(super) fn accept(&mut self, batch: &BatchFacts) -> bool {
-        let begins = self
+        let base_matches = self
             .next
-            .is_none_or(|next| batch.base == next || (self.may_skip && batch.base > next));
-        let ends = self.last.is_none_or(|last| batch.last == last);
-        if !begins || !ends || batch.epoch < self.epoch {
+            .is_none_or(|next| batch.base == next || (self.allows_gaps && batch.base > next));
+        let last_matches = self.last.is_none_or(|last| batch.last == last);
+        if !base_matches || !last_matches || batch.epoch < self.epoch {
             return false;
         }
         self.next = Some(batch.next());

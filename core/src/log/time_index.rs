@@ -1,24 +1,22 @@
-//! The time index of a segment: the largest timestamp so far and the last offset of the batch that has it.
+//! The time index of a segment: the max timestamp so far and the last offset of the batch that contains it.
 //!
-//! Twelve bytes an entry: the timestamp in milliseconds, then the offset relative to the segment's base, big-endian.
-//! An entry says that no batch up to the offset index's entry of the same moment has a larger timestamp.
+//! An entry is twelve bytes, big-endian: the timestamp in milliseconds, then the offset relative to the segment's base
+//! offset. No batch up to the offset index entry that was added with it has a larger timestamp.
 
 use crate::ids::Offset;
 
-/// Bytes of one entry.
 pub(super) const TIME_ENTRY_BYTES: usize = 12;
 
-/// One entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TimeEntry {
-    /// The largest timestamp so far.
+    /// The max timestamp so far.
     pub(super) timestamp: i64,
-    /// Last offset of the batch that has it, counted from the segment's base.
+    /// The last offset of the batch with that timestamp, relative to the segment's base offset.
     pub(super) relative: u32,
 }
 
 impl TimeEntry {
-    /// Reads the entry at the front of `bytes`.
+    /// Decodes the first entry of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (timestamp, rest) = bytes.split_first_chunk::<8>()?;
         let (relative, _) = rest.split_first_chunk::<4>()?;
@@ -28,7 +26,6 @@ impl TimeEntry {
         })
     }
 
-    /// Appends the entry's bytes.
     pub(super) fn encode(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.timestamp.to_be_bytes());
         out.extend_from_slice(&self.relative.to_be_bytes());
@@ -40,19 +37,19 @@ impl TimeEntry {
     }
 }
 
-/// Decodes entries up to the first one that cannot follow its predecessor.
+/// Decodes entries up to the first that is out of order.
 ///
-/// The flag says whether the whole file was consumed, that is, whether nothing in it was wrong.
+/// The flag is true if the whole file is valid.
 pub(super) fn decode_prefix(bytes: &[u8]) -> (Vec<TimeEntry>, bool) {
     let mut entries: Vec<TimeEntry> = Vec::with_capacity(bytes.len() / TIME_ENTRY_BYTES);
     for chunk in bytes.chunks(TIME_ENTRY_BYTES) {
         let Some(entry) = TimeEntry::decode(chunk) else {
             return (entries, false);
         };
-        let follows = entries.last().map_or(entry.timestamp >= 0, |last| {
+        let is_ordered = entries.last().map_or(entry.timestamp >= 0, |last| {
             entry.timestamp > last.timestamp && entry.relative > last.relative
         });
-        if !follows || entry.relative > i32::MAX.unsigned_abs() {
+        if !is_ordered || entry.relative > i32::MAX.unsigned_abs() {
             return (entries, false);
         }
         entries.push(entry);
@@ -78,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_stops_where_a_column_does_not_grow() {
+    fn decoding_stops_where_timestamp_or_offset_does_not_increase() {
         let first = TimeEntry {
             timestamp: 10,
             relative: 3,

@@ -50,7 +50,7 @@ impl WriteTimes {
         self.times.get(&last).copied()
     }
 
-    /// Replaces the content, and rewrites the file if that is a change.
+    /// Replaces the content, and rewrites the file if it changed.
     pub(super) fn save(&mut self, io: &mut Io<'_>, times: BTreeMap<LastRecord, i64>) {
         if !matches!(self.task.as_deref(), Some(Task::Read(_))) {
             self.is_dirty |= times != self.times;

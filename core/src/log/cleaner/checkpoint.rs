@@ -1,7 +1,7 @@
-//! `cleaner-checkpoint`: how far a log is compacted, and its removal offset.
+//! `cleaner-checkpoint`: a log's first dirty offset and its removal offset.
 //!
 //! The file is durable before the log gets its first offset gap. Its presence therefore makes gaps legal under any later
-//! `cleanup.policy`. Without a stored removal offset, the first dirty offset stands in for it: that is an upper bound.
+//! `cleanup.policy`. Without a stored removal offset, the first dirty offset is used as an upper bound.
 
 use bytes::{Buf as _, BufMut as _};
 
@@ -31,7 +31,7 @@ pub(super) struct Progress {
 #[derive(Debug, Default)]
 pub(super) struct Checkpoint {
     progress: Option<Progress>,
-    /// One past the last tombstone or marker that this log lacks.
+    /// One past the last tombstone or marker that compaction removed from this log.
     removal_offset: Offset,
     durable_removal_offset: Offset,
     /// The loaded file had no bound on earlier removals. The next complete pass provides one.
@@ -91,7 +91,7 @@ impl Checkpoint {
         self.stores_removal_offset && !self.is_unbounded
     }
 
-    /// Returns whether the file allows the log to lack tombstones and markers below `offset`.
+    /// Returns whether the durable file permits removing tombstones and markers below `offset`.
     pub(super) fn covers(&self, offset: Offset) -> bool {
         let is_lowering = matches!(self.writing.as_deref(), Some((_, next)) if *next < offset);
         let is_stored = offset <= self.durable_removal_offset && !is_lowering;

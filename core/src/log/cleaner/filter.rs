@@ -1,4 +1,4 @@
-//! Decides which records survive a pass.
+//! Decides which records a cleaner pass retains.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -10,27 +10,27 @@ use crate::{
     planted::Planted,
 };
 
-/// The work of hashing and looking up one key, in bytes of copying.
+/// The cost of hashing and looking up one key, as the equivalent number of bytes copied.
 const RECORD_COST: usize = 64;
 
-/// What becomes of a batch.
+/// The cleaner's decision for a batch.
 pub(super) enum Fate {
     Keep,
     Replace(Batch),
     Remove,
 }
 
-/// Sees the dirty batches once to map their keys, then all batches from the log start in order.
+/// Builds the offset map from the dirty batches, then filters all batches in order from the log start offset.
 #[derive(Debug)]
 pub(super) struct Filter {
     map: OffsetMap,
-    /// The offsets whose keys are mapped. The end falls if the map fills up. Nothing above it changes.
+    /// The offsets in the offset map. The end is lowered if the map fills up. Records above it are not cleaned.
     dirty: Range<Offset>,
     delete_retention_ms: i64,
-    /// Producers with a surviving batch since their last marker.
+    /// Producers with a retained batch since their last marker.
     open_transactions: BTreeSet<i64>,
-    /// A batch could not be rewritten. It may hold any key, so later tombstones must stay.
-    saw_opaque: bool,
+    /// A batch could not be rewritten. It may hold any key, so later tombstones must be retained.
+    saw_undecodable_batch: bool,
     horizon: Option<i64>,
     /// One past the last expired tombstone or marker that was dropped; 0 if none was.
     removal_offset: Offset,
@@ -48,7 +48,7 @@ impl Filter {
             dirty,
             delete_retention_ms,
             open_transactions: BTreeSet::new(),
-            saw_opaque: false,
+            saw_undecodable_batch: false,
             horizon: None,
             removal_offset: 0,
             work: 0,
@@ -59,12 +59,12 @@ impl Filter {
         self.dirty.end
     }
 
-    /// Returns the latest delete horizon among the survivors.
+    /// Returns the latest delete horizon among the retained batches.
     pub(super) const fn horizon(&self) -> Option<i64> {
         self.horizon
     }
 
-    /// Takes the removal offset of the batches that were judged since the last call.
+    /// Takes the removal offset of the batches that were filtered since the last call.
     pub(super) fn take_removal_offset(&mut self) -> Offset {
         std::mem::take(&mut self.removal_offset)
     }
@@ -93,7 +93,7 @@ impl Filter {
         }
     }
 
-    /// `is_last` marks the last batch of the new segment.
+    /// Filters one batch. `is_last` is true for the last batch of the new segment.
     pub(super) fn judge(
         &mut self,
         log: &Log,
@@ -111,30 +111,30 @@ impl Filter {
         if facts.base >= self.dirty.end || is_needed_marker {
             return Fate::Keep;
         }
-        let mut fate = if !attributes.is_control() && is_aborted(log, header, facts) {
+        let mut decision = if !attributes.is_control() && is_aborted(log, header, facts) {
             Fate::Remove
         } else {
             self.filter_records(log, now_ms, header, facts, batch)
                 .unwrap_or_else(|| {
-                    self.saw_opaque = true;
+                    self.saw_undecodable_batch = true;
                     Fate::Keep
                 })
         };
-        if matches!(fate, Fate::Remove) && holds_state {
-            fate = Fate::Replace(Batch::emptied(header, true));
+        if matches!(decision, Fate::Remove) && holds_state {
+            decision = Fate::Replace(Batch::emptied(header, true));
         }
         // Followers and recovery derive the leader epochs' offsets from the batches.
         let ends_epoch =
             log.epochs.epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start;
-        match fate {
+        match decision {
             Fate::Remove if is_last || ends_epoch => Fate::Replace(Batch::emptied(header, false)),
             Fate::Keep | Fate::Replace(_)
                 if attributes.is_transactional() && !attributes.is_control() =>
             {
                 self.open_transactions.insert(header.producer_id());
-                fate
+                decision
             }
-            _ => fate,
+            _ => decision,
         }
     }
 
@@ -149,7 +149,7 @@ impl Filter {
     ) -> Option<Fate> {
         let records = self.decode(facts, batch)?;
         let is_marker = header.attributes().is_control();
-        let may_expire = facts.last < self.dirty.end && !self.saw_opaque;
+        let may_expire = facts.last < self.dirty.end && !self.saw_undecodable_batch;
         let mut horizon = header.delete_horizon();
         if log.planted.has(Planted::B51) {
             horizon = Some(facts.max_timestamp.saturating_add(self.delete_retention_ms));
@@ -159,33 +159,33 @@ impl Filter {
             && horizon.is_some_and(|horizon| horizon <= now_ms)
             && (!is_marker || log.may_remove_abort_marker(facts.base));
         let mut has_expiring = false;
-        let survives = |record: Record<'_>| {
+        let retains = |record: Record<'_>| {
             let expires = is_marker || record.value.is_none();
             let is_latest = is_marker
                 || record
                     .key
                     .is_some_and(|key| !self.map.supersedes(key, record.offset));
-            let survives =
+            let is_retained =
                 record.offset >= self.dirty.end || (is_latest && !(expires && is_expired));
-            has_expiring |= survives && expires;
-            if is_latest && !survives {
+            has_expiring |= is_retained && expires;
+            if is_latest && !is_retained {
                 self.removal_offset = record.offset + 1;
             }
-            survives
+            is_retained
         };
-        let survivors: Vec<bool> = records.iter().flatten().map(survives).collect();
+        let retained: Vec<bool> = records.iter().flatten().map(retains).collect();
         if has_expiring && may_expire {
             horizon.get_or_insert_with(|| now_ms.saturating_add(self.delete_retention_ms));
             self.horizon = self.horizon.max(horizon);
         }
-        if !survivors.contains(&true) {
+        if !retained.contains(&true) {
             return Some(Fate::Remove);
         }
-        if !survivors.contains(&false) && horizon == header.delete_horizon() {
+        if !retained.contains(&false) && horizon == header.delete_horizon() {
             return Some(Fate::Keep);
         }
-        let records = records.iter().flatten().zip(survivors);
-        let records = records.filter_map(|(record, survives)| survives.then_some(record));
+        let records = records.iter().flatten().zip(retained);
+        let records = records.filter_map(|(record, is_retained)| is_retained.then_some(record));
         Batch::retaining(header, records, horizon).map(Fate::Replace)
     }
 
@@ -207,14 +207,14 @@ impl Filter {
 }
 
 fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
-    let is_forgotten = |marker: Offset| {
+    let is_ignored = |marker: Offset| {
         log.planted.has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
     };
     header.attributes().is_transactional()
         && log
             .aborted_transactions(facts.base, facts.next())
             .any(|aborted| {
-                aborted.producer_id == header.producer_id() && !is_forgotten(aborted.last_offset)
+                aborted.producer_id == header.producer_id() && !is_ignored(aborted.last_offset)
             })
 }
 

@@ -9,18 +9,18 @@ use crate::ids::Offset;
 /// A key's 128-bit digest, then its offset plus one. A free slot is all zeros, so the allocator need not touch the pages.
 type Slot = [u64; 3];
 
-/// The memory of one pass's [`OffsetMap`].
+/// The memory budget of one pass's [`OffsetMap`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MapBudget {
     pub(crate) bytes: usize,
-    /// The share of slots that may be used, in millionths.
+    /// The maximum load factor, in parts per million.
     pub(crate) load_ppm: u32,
 }
 
 /// Open addressing with linear probing. The hash is keyed, so a producer cannot craft a key that displaces another.
 pub(super) struct OffsetMap {
     slots: Vec<Slot>,
-    room: usize,
+    remaining: usize,
     hasher: SipHasher13,
 }
 
@@ -28,12 +28,12 @@ impl OffsetMap {
     pub(super) fn new(budget: MapBudget, keys_max: usize, secret: &[u8; 16]) -> Self {
         let slots = (budget.bytes / size_of::<Slot>()).max(2);
         let load_ppm = budget.load_ppm.min(950_000) as usize;
-        let room = (slots.saturating_mul(load_ppm) / 1_000_000)
+        let capacity = (slots.saturating_mul(load_ppm) / 1_000_000)
             .min(keys_max)
             .max(1);
         Self {
-            slots: vec![[0; 3]; slots.min(room * 2)],
-            room,
+            slots: vec![[0; 3]; slots.min(capacity * 2)],
+            remaining: capacity,
             hasher: SipHasher13::new_with_key(secret),
         }
     }
@@ -42,10 +42,10 @@ impl OffsetMap {
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let (at, [high, low]) = self.find(key);
         if self.slots[at][2] == 0 {
-            if self.room == 0 {
+            if self.remaining == 0 {
                 return false;
             }
-            self.room -= 1;
+            self.remaining -= 1;
         }
         self.slots[at] = [high, low, offset.unsigned_abs() + 1];
         true
@@ -69,6 +69,6 @@ impl OffsetMap {
 
 impl fmt::Debug for OffsetMap {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "OffsetMap(room for {} keys)", self.room)
+        write!(f, "OffsetMap(room for {} keys)", self.remaining)
     }
 }

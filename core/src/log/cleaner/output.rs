@@ -20,7 +20,7 @@ const UNSYNCED_BYTES_MAX: u64 = 4 << 20;
 /// Sets of file operations. Each set completes before the next starts.
 pub(in crate::log) type Steps = VecDeque<Vec<FileOp>>;
 
-/// Returns the steps after a `.swap` file appears. A power loss may keep any subset of unsynced renames, hence three fsyncs.
+/// Returns the steps that complete a `.swap` file. Any subset of unsynced renames may survive a power loss, hence three fsyncs.
 pub(in crate::log) fn swap_steps(
     dir: &FilePath,
     remove_old: Vec<FileOp>,
@@ -164,7 +164,7 @@ impl Output {
         }
         segment.size = self.size().expect("an oversized output is discarded");
         segment.written = segment.size;
-        // Retention falls back on this if no timestamp survived.
+        // Retention uses this if no retained record has a timestamp.
         segment.last_write = Some(Timestamp::from_millis(log.last_write_ms(last)));
         segment.max = Some(self.index.max());
         segment.indexes = Indexes::Files {
@@ -174,7 +174,7 @@ impl Output {
         segment
     }
 
-    /// Returns where a replaced segment waits for its readers. The next pass may replace the same base, so the name is unique.
+    /// Returns the path of a replaced segment until its removal. It is unique, as the next pass may replace the same base offset.
     pub(super) fn retired_path(&self, old: &Segment) -> FilePath {
         self.dir.join(&format!(
             "{}.{}.deleted",

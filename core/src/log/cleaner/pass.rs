@@ -1,6 +1,6 @@
 //! One pass over a log: map the dirty keys, then rewrite the segments group by group from the log start.
 //!
-//! The order matters. A tombstone or marker goes only after the swaps that removed its records are durable.
+//! The order matters. A tombstone or marker is removed only after the swaps that removed its records are durable.
 //! Segment indexes stay valid during a pass, because deletion waits for it and truncation cancels it.
 
 use std::{collections::BTreeMap, ops::Range};
@@ -29,8 +29,9 @@ use crate::{
     time::Instant,
 };
 
-/// The work between two pauses; a batch is never split. The clock stands still within a turn, so this bounds a turn.
-const TURN_BYTES: u32 = 128 << 10;
+/// The work between two pauses; a batch is never split. The clock does not advance within an event loop iteration, so
+/// the limit is in bytes.
+const CHUNK_BYTES: u32 = 128 << 10;
 const PAUSE_MS: u64 = 1;
 
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Pass {
             group: 0..0,
             source: first_dirty_segment,
             cursor: log.exact(log.segments[first_dirty_segment].base, 0),
-            read_bytes: TURN_BYTES,
+            read_bytes: CHUNK_BYTES,
             chunk: None,
             steps: Steps::new(),
             in_flight: BTreeMap::new(),
@@ -110,7 +111,7 @@ impl Pass {
         self.is_cancelled = true;
     }
 
-    /// Returns the open files that the log does not know.
+    /// Returns the open files that no segment of the log owns.
     pub(super) fn abandon(self) -> Vec<FileId> {
         match self.stage {
             Stage::Copy(output) | Stage::Finished(output, _) => output.files().into(),
@@ -147,12 +148,12 @@ impl Pass {
             (Err(fault), _) if self.is_swapping() => {
                 return Err(Failure::Fault(log.dir.clone(), fault));
             }
-            (Err(fault), _) => self.give_up(log, cx, fault.to_string()),
+            (Err(fault), _) => self.cancel_with_error(log, cx, fault.to_string()),
         }
         Ok(())
     }
 
-    fn give_up(&mut self, log: &Log, cx: &mut LogContext<'_>, reason: String) {
+    fn cancel_with_error(&mut self, log: &Log, cx: &mut LogContext<'_>, reason: String) {
         if !std::mem::replace(&mut self.is_cancelled, true) {
             cx.events.push(LogEvent::Notice(Event::CompactionFailed {
                 partition: log.partition.clone(),
@@ -161,7 +162,7 @@ impl Pass {
         }
     }
 
-    /// Works until the pass must wait for storage or for its deadline.
+    /// Runs until the pass must wait for storage or for its deadline.
     pub(super) fn advance(
         &mut self,
         log: &mut Log,
@@ -202,7 +203,7 @@ impl Pass {
         self.cursor.chain.next().unwrap_or(log.end) >= self.filter.end()
     }
 
-    /// Returns the status once the pass is over.
+    /// Returns the status once the pass has ended.
     fn next_stage(&mut self, log: &mut Log, cx: &mut LogContext<'_>) -> Option<Status> {
         self.stage = match std::mem::replace(&mut self.stage, Stage::Cancelled) {
             Stage::Swap(retired) => {
@@ -233,7 +234,7 @@ impl Pass {
             }
             Stage::Copy(mut output) => {
                 if output.size().is_none() {
-                    self.give_up(log, cx, "the cleaned segment exceeds 2 GiB".to_owned());
+                    self.cancel_with_error(log, cx, "the cleaned segment exceeds 2 GiB".to_owned());
                 }
                 self.steps = output.finish();
                 let removal_offset = self.filter.take_removal_offset();
@@ -318,7 +319,7 @@ impl Pass {
         let (now_ms, interval) = (cx.now.wall.as_millis(), log.config.index_interval_bytes);
         let left_in_group =
             (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
-        let work_max = self.filter.work() + TURN_BYTES as usize;
+        let work_max = self.filter.work() + CHUNK_BYTES as usize;
         let mut is_corrupt = false;
         let end = log.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
             is_corrupt = !crc_fits(batch);
@@ -347,8 +348,8 @@ impl Pass {
             }
         });
         self.read_bytes = match end {
-            WalkEnd::More(need) => need.max(TURN_BYTES),
-            WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => TURN_BYTES,
+            WalkEnd::More(need) => need.max(CHUNK_BYTES),
+            WalkEnd::Stopped | WalkEnd::EndOfSegment if !is_corrupt => CHUNK_BYTES,
             WalkEnd::Short => return Err(self.failure(log, Failure::Missing)),
             _ => return Err(self.failure(log, Failure::Corrupt)),
         };

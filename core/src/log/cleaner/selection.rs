@@ -30,7 +30,7 @@ pub(super) fn is_overdue(segment: &Segment, config: &config::LogConfig, now_ms: 
     let oldest = match segment.first_timestamp {
         Some(first) if first >= 0 => first.min(created),
         Some(_) => created,
-        // Not read since the log was opened. An early pass does no harm.
+        // Not read since the log was opened. An early pass is harmless.
         None => 0,
     };
     segment.size > 0 && now_ms.saturating_sub(oldest) > config.max_compaction_lag_ms
@@ -46,10 +46,11 @@ pub(super) fn dirty_range(
     let start = first_dirty(log);
     // A record may only supersede another once neither truncation nor power loss can remove it.
     let limit = stable.min(log.flushed_end);
-    let (mut end, mut dirty_bytes, mut bytes, mut is_late) = (log.start, 0_u128, 0_u128, false);
+    let (mut end, mut dirty_bytes, mut bytes, mut exceeds_max_lag) =
+        (log.start, 0_u128, 0_u128, false);
     for (at, pair) in log.segments.windows(2).enumerate() {
         let (segment, next) = (&pair[0], pair[1].base);
-        let is_young = || {
+        let is_within_min_lag = || {
             let newest = |max: i64| if max >= 0 { max } else { log.last_write_ms(at) };
             let lag = config.min_compaction_lag_ms;
             lag > 0
@@ -60,7 +61,7 @@ pub(super) fn dirty_range(
         if next > limit
             || segment.memory().is_some()
             || log.producers.needs_records_below(next)
-            || (next > start && is_young())
+            || (next > start && is_within_min_lag())
         {
             break;
         }
@@ -68,17 +69,17 @@ pub(super) fn dirty_range(
         bytes += u128::from(segment.size);
         if next > start {
             dirty_bytes += u128::from(segment.size);
-            is_late |= is_overdue(segment, config, now_ms);
+            exceeds_max_lag |= is_overdue(segment, config, now_ms);
         }
     }
     let is_dirty = dirty_bytes * 1_000_000 > bytes * u128::from(config.min_cleanable_dirty_ppm);
     let horizon = progress(log).and_then(|progress| progress.horizon);
     let has_expired =
         log.cleaner.is_fully_replicated && horizon.is_some_and(|horizon| horizon <= now_ms);
-    (end >= start && (is_dirty || is_late || has_expired)).then_some(start..end)
+    (end >= start && (is_dirty || exceeds_max_lag || has_expired)).then_some(start..end)
 }
 
-/// Returns the indexes of the segments from `first` on that start below `end` and fit into one.
+/// Returns the indexes of the segments from `first` on that start below `end` and fit into one segment.
 pub(super) fn group(log: &Log, first: usize, end: Offset) -> Range<usize> {
     let base = log.segments[first].base;
     let mut bytes: u64 = 0;

@@ -8,7 +8,7 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use crate::ids::Offset;
 
 const ENTRY_BYTES: usize = 34;
-/// A file is rewritten whole, so a segment with more aborts gets further files.
+/// A file is rewritten in full, so a segment with more aborts gets additional files.
 pub(super) const FILE_BYTES_MAX: u32 = 1 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) struct AbortedTxn {
     pub(crate) last_stable_offset: Offset,
 }
 
-/// Describes the first `entries` of the file that is named after `base`.
+/// The checksum of the first `entries` entries of the index file with base offset `base`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Digest {
     pub(super) base: Offset,
@@ -30,7 +30,7 @@ pub(super) struct Digest {
     pub(super) crc: u32,
 }
 
-/// One file. It has at least one entry.
+/// One `.txnindex` file, never empty.
 #[derive(Debug)]
 pub(super) struct IndexFile {
     base: Offset,
@@ -137,7 +137,7 @@ impl AbortedIndex {
             .filter(move |entry| entry.first_offset < to)
     }
 
-    /// Keeps the transactions whose marker is in `from..to`; returns whether there were others.
+    /// Retains the transactions whose marker is in `from..to`; returns whether any were removed.
     pub(super) fn retain(&mut self, from: Offset, to: Offset) -> bool {
         let mut has_changed = false;
         for file in self

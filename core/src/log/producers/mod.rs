@@ -1,4 +1,4 @@
-//! The state of idempotent and transactional producers, kept in step with the log on every replica.
+//! The state of idempotent and transactional producers, derived from the log on every replica.
 //!
 //! An append updates the table and a failed write rolls it back. Opening or truncating the log reloads it from the latest valid
 //! snapshot and the batches after it. A log that never had a producer id has no producer files and reloads nothing.
@@ -88,7 +88,8 @@ impl Producers {
         self.store.is_idle() && self.store.unmarked().is_none()
     }
 
-    /// Returns the highest safe recovery point. Without the marker, only recovery's scan finds the first producer batch.
+    /// Returns the highest safe recovery point. Until the `.producers` file is durable, only the recovery scan finds
+    /// the first batch with a producer id.
     pub(super) fn recovery_point_max(&self) -> Offset {
         self.store.unmarked().unwrap_or(Offset::MAX)
     }
@@ -102,7 +103,7 @@ impl Producers {
         self.store.on_listing(listing);
     }
 
-    /// Takes a batch that recovery found past the recovery point.
+    /// Records a batch that recovery found above the recovery point.
     pub(super) fn on_recovered(&mut self, batch: &[u8]) {
         if let Ok(header) = BatchHeader::read(batch)
             && is_tracked(header)
@@ -129,7 +130,7 @@ impl Producers {
                 self.aborted.push(segment_of(io.segments, offset), aborted);
             }
             if self.rollbacks.is_empty() {
-                // A push would reserve four.
+                // `push_back` would allocate room for four entries.
                 self.rollbacks.reserve_exact(1);
             }
             self.rollbacks.push_back(Rollback {
@@ -151,12 +152,12 @@ impl Producers {
         }
     }
 
-    /// Rolls back the batches from `end` on, which could not be written.
+    /// Rolls back the batches at or above `end` after a failed write.
     pub(super) fn roll_back(&mut self, end: Offset, planted: PlantedSet) {
-        let kept = self
+        let retained = self
             .rollbacks
             .partition_point(|rollback| rollback.offset < end);
-        for rollback in self.rollbacks.drain(kept..).rev() {
+        for rollback in self.rollbacks.drain(retained..).rev() {
             if !planted.has(Planted::B111) {
                 self.table.restore(rollback.producer_id, rollback.previous);
             }
@@ -234,7 +235,7 @@ impl Producers {
         self.loading = Some(Box::new((Loading::Removal, end)));
     }
 
-    /// Forgets all producers: the log restarts empty at `end`.
+    /// Clears all producer state: the log restarts empty at `end`.
     pub(super) fn clear(&mut self, end: Offset) {
         self.reset(Offset::MIN);
         if self.store.has_snapshots() {

@@ -14,7 +14,7 @@ use crate::{
 
 const CHUNK_BYTES: u32 = 1 << 20;
 
-/// A replay in progress. The log is out of service meanwhile, so its segments do not change.
+/// A replay in progress. The log accepts no appends meanwhile, so its segments do not change.
 #[derive(Debug)]
 pub(super) struct Replay {
     from: Offset,
@@ -35,8 +35,8 @@ impl Replay {
         Self::open(io, after.saturating_sub(1), from)
     }
 
-    fn open(io: &mut Io<'_>, at: usize, from: Offset) -> Self {
-        let segment = &io.segments[at];
+    fn open(io: &mut Io<'_>, segment_index: usize, from: Offset) -> Self {
+        let segment = &io.segments[segment_index];
         let entry = segment.memory().and_then(|index| {
             let entries = index.offsets();
             entries[..entries.partition_point(|entry| entry.offset(segment.base) <= from)].last()
@@ -51,7 +51,7 @@ impl Replay {
         let (file, path) = (io.storage.new_file(), segment.path(io.dir, FileKind::Log));
         Self {
             from,
-            segment: at,
+            segment: segment_index,
             position,
             chain,
             from_index: entry.is_some(),
@@ -83,7 +83,7 @@ impl Replay {
         let (segment, dir) = (&io.segments[self.segment], io.dir);
         let path = || segment.path(dir, FileKind::Log);
         let needed = match completion.result {
-            Ok(OpResult::Data(chunk)) => self.walk(&chunk, segment.size, apply),
+            Ok(OpResult::Data(chunk)) => self.apply_chunk(&chunk, segment.size, apply),
             Ok(_) => Some(0),
             Err(fault) => return Err(Failure::Fault(path(), fault)),
         };
@@ -121,7 +121,7 @@ impl Replay {
     }
 
     /// Returns the minimum size of the next read; `None` if there is no valid batch at `position`.
-    fn walk(
+    fn apply_chunk(
         &mut self,
         mut chunk: &[u8],
         segment_size: u32,

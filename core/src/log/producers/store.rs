@@ -37,7 +37,10 @@ enum Task {
     SyncDir(OpId),
 }
 
-/// The snapshots on disk, and the marker: an empty file whose name says that no batch below its offset has a producer id.
+/// The producer files on disk: snapshots, transaction indexes and the marker.
+///
+/// The marker is an empty `<offset>.producers` file, unrelated to transaction markers. No batch below that offset has a
+/// producer id.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotStore {
     /// No batch below this offset has a producer id; `None` if no batch has one.
@@ -154,7 +157,7 @@ impl SnapshotStore {
     /// Keeps the snapshots at segment boundaries and the two latest: a truncation often invalidates the last one.
     pub(super) fn prune(&mut self, segments: &[Segment]) {
         let first = segments.first().map_or(0, |segment| segment.base);
-        // The last snapshot of deleted segments stays until its successor is durable, and so do their files.
+        // The last snapshot within deleted segments, and their files, are retained until a later snapshot is durable.
         let first = first.min(self.latest().unwrap_or(0));
         let recent = self.snapshots.iter().nth_back(1).copied().unwrap_or(0);
         self.remove_if(|offset| {
@@ -268,7 +271,7 @@ impl SnapshotStore {
                 }
                 Written::NoSpace => self.queued = None,
             },
-            // A leftover file is harmless: it only counts if a snapshot lists its digest.
+            // A leftover file is harmless: it is only used if a snapshot lists its digest.
             Task::RemoveIndex(_) => {}
             Task::Remove(offset, _) => {
                 if let Err(fault) = completion.result

@@ -10,13 +10,13 @@ use crate::{
     protocol::{ErrorCode, messages::write_txn_markers_request::WritableTxnMarker},
 };
 
-/// Batches remembered per producer. Clients keep at most this many in flight.
+/// Batches cached per producer. Clients have at most this many in flight.
 pub(super) const WINDOW: usize = 5;
 
-/// Producers remembered per partition.
+/// Producers tracked per partition.
 pub(super) const PRODUCERS_MAX: usize = 50_000;
 
-/// A batch in the log, as far as deduplication needs it.
+/// The batch metadata that deduplication needs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CachedBatch {
     pub(crate) last_sequence: i32,
@@ -26,7 +26,7 @@ pub(crate) struct CachedBatch {
 }
 
 impl CachedBatch {
-    /// Stands in for the last batch of a producer that has none.
+    /// A placeholder for the last batch of a producer that has none.
     pub(super) const fn none(timestamp: i64) -> Self {
         Self {
             last_sequence: NO_SEQUENCE,
@@ -115,7 +115,7 @@ pub(crate) enum SequenceError {
 /// Producers by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
-    /// Boxed, because most partitions have few producers and a node has room for eleven.
+    /// Boxed, because most partitions have few producers and a B-tree node allocates eleven slots.
     entries: BTreeMap<i64, Box<ProducerEntry>>,
     pub(super) unstable: Unstable,
 }
@@ -252,7 +252,7 @@ impl ProducerTable {
         }
     }
 
-    /// Returns a producer's entry, moved to `epoch`.
+    /// Returns a producer's entry, updated to `epoch`.
     pub(super) fn touch(&mut self, id: i64, epoch: i16, appended_ms: i64) -> &mut ProducerEntry {
         let batches = [CachedBatch::none(-1); WINDOW];
         let entry = self.entries.entry(id).or_insert_with(|| {
@@ -298,14 +298,14 @@ impl ProducerTable {
         self.retain(|entry| entry.appended_ms > cutoff_ms);
     }
 
-    /// A producer with an open transaction always stays.
+    /// Never removes a producer with an open transaction.
     pub(super) fn retain(&mut self, keep: impl Fn(&ProducerEntry) -> bool) {
         self.entries
             .retain(|_, entry| entry.transaction_start.is_some() || keep(entry));
     }
 
-    /// Enforces [`PRODUCERS_MAX`] and returns the number of producers removed. The least recently active tenth goes at once,
-    /// so that appends need not maintain an LRU order.
+    /// Enforces [`PRODUCERS_MAX`] and returns the number of evicted producers. Evicts the least recently active tenth
+    /// at once, so that appends need not maintain an LRU order.
     pub(super) fn evict(&mut self) -> usize {
         let before = self.entries.len();
         if before > PRODUCERS_MAX + self.unstable.open.len() {

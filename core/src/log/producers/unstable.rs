@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::ids::Offset;
 
-/// A marker that the high watermark may not have passed.
+/// A transaction marker that may still be at or above the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Unreplicated {
     pub(super) marker: Offset,

@@ -1,4 +1,4 @@
-//! Appending and reading when nothing goes wrong.
+//! Appends and reads without faults.
 
 use crate::{
     batch::CompressionType,
@@ -44,7 +44,7 @@ fn appended_batches_are_read_without_a_read_operation() {
 }
 
 #[test]
-fn history_of_this_incarnation_is_sent_from_the_file() {
+fn batches_appended_since_opening_are_read_as_file_ranges() {
     let config = crate::log::LogConfig {
         segment_bytes: 40_000,
         index_interval_bytes: 300,
@@ -62,7 +62,7 @@ fn history_of_this_incarnation_is_sent_from_the_file() {
         expected.extend(stored);
         if at % 100 == 0 {
             host.run();
-            // Indexes of sealed segments leave the memory.
+            // Releases the in-memory indexes of rolled segments.
             host.flush_all();
         }
     }
@@ -74,7 +74,7 @@ fn history_of_this_incarnation_is_sent_from_the_file() {
             ..host.request(offset)
         };
         let slice = host.read(request).unwrap();
-        assert!(slice.next_offset > offset, "a reader gets on at {offset}");
+        assert!(slice.next_offset > offset, "no progress at {offset}");
         assert_eq!(slice.base_offset, offset);
         copied += usize::from(matches!(slice.parts[..], [Part::Bytes(_)]));
         all.extend(host.bytes(&slice));
@@ -85,13 +85,13 @@ fn history_of_this_incarnation_is_sent_from_the_file() {
 }
 
 #[test]
-fn clean_start_believes_no_recovery_point_from_before_the_stop() {
+fn clean_start_with_a_stale_recovery_point_finds_the_log_end() {
     let config = crate::log::LogConfig::default();
     let mut host = Host::new(config.clone(), fresh());
     host.open();
     host.run();
     for seed in 0..5 {
-        // Too little for another index entry, and no later timestamp.
+        // Too few bytes for another index entry, and no later timestamp.
         host.append(&batch_of(&[7, 7], seed, CompressionType::None))
             .unwrap();
         host.run();
@@ -107,7 +107,7 @@ fn clean_start_believes_no_recovery_point_from_before_the_stop() {
 }
 
 #[test]
-fn jitter_larger_than_the_time_to_a_roll_does_not_roll_at_each_batch() {
+fn jitter_above_segment_ms_does_not_roll_at_each_batch() {
     let config = crate::log::LogConfig {
         segment_ms: 1_000,
         segment_jitter_ms: 86_400_000,
@@ -138,7 +138,7 @@ fn segments_roll_at_segment_bytes_and_keep_every_batch() {
 }
 
 #[test]
-fn flush_counts_what_was_written_and_the_folder_it_is_in() {
+fn flush_advances_the_flushed_offset_and_recovery_point() {
     let (mut host, _) = filled(20);
     assert!(host.flush_all());
     assert_eq!(host.log.flushed_end(), 40);
@@ -172,7 +172,7 @@ fn clean_reopen_reads_no_batch_and_serves_all() {
 }
 
 #[test]
-fn reopened_log_goes_on_appending() {
+fn reopened_log_accepts_appends() {
     let (host, mut expected) = filled(7);
     let (disk, hint) = host.stop();
     let mut host = Host::opened(disk, small_config(), hint);
@@ -227,7 +227,7 @@ fn no_byte_of_a_batch_at_the_limit_is_returned() {
 }
 
 #[test]
-fn first_batch_is_left_out_when_it_is_too_large_and_not_asked_for() {
+fn oversized_first_batch_is_omitted_without_min_one_batch() {
     let (host, _) = filled(10);
     let (disk, hint) = host.stop();
     let mut host = Host::opened(disk, small_config(), hint);
@@ -261,12 +261,12 @@ fn reads_from_the_tail_are_ranges_of_the_file() {
 }
 
 #[test]
-fn what_may_still_be_cut_off_is_never_promised_as_a_range() {
-    for kept in [false, true] {
+fn truncatable_records_are_never_read_as_a_file_range() {
+    for is_cached in [false, true] {
         let mut host = Host::new(small_config(), fresh());
         host.open();
         host.run();
-        host.log.keep_unsettled(kept);
+        host.log.keep_unsettled(is_cached);
         for seed in 0..20 {
             host.append(&batch(seed)).unwrap();
         }
@@ -286,7 +286,7 @@ fn what_may_still_be_cut_off_is_never_promised_as_a_range() {
                     !is_ranged || slice.next_offset <= settled,
                     "{settled} {offset}"
                 );
-                // A range ends with its segment; what is kept does not.
+                // A file range ends with its segment; a read from the tail cache does not.
                 let ranged = host.request(offset);
                 let ranged = host.read(ranged).unwrap();
                 let (bytes, ranged) = (host.bytes(&slice), host.bytes(&ranged));
@@ -294,12 +294,12 @@ fn what_may_still_be_cut_off_is_never_promised_as_a_range() {
                 assert_eq!(bytes[..len], ranged[..len], "{settled} {offset}");
             }
         }
-        assert_eq!(host.reads == 0, kept, "what is kept needs no read");
+        assert_eq!(host.reads == 0, is_cached, "the tail cache avoids reads");
     }
 }
 
 #[test]
-fn stale_epoch_is_refused_and_new_epochs_are_recorded() {
+fn stale_epoch_is_rejected_and_new_epochs_are_recorded() {
     let (mut host, _) = filled(3);
     host.with(|log, cx| log.assign_epoch(cx, Epoch(4)));
     host.run();
@@ -310,18 +310,18 @@ fn stale_epoch_is_refused_and_new_epochs_are_recorded() {
         host.events
             .contains(&LogEvent::EpochRecorded { epoch: Epoch(4) })
     );
-    let refused = host.append(&batch(9));
+    let rejected = host.append(&batch(9));
     let stale = AppendError::StaleEpoch {
         given: Epoch(1),
         latest: Epoch(4),
     };
-    assert_eq!(refused, Err(stale));
+    assert_eq!(rejected, Err(stale));
     let text = host.files()["leader-epoch-checkpoint"].clone();
     assert_eq!(text, b"0\n2\n1 0\n4 6\n");
 }
 
 #[test]
-fn first_epochs_are_written_in_place_and_what_a_crash_leaves_of_them_is_made_good() {
+fn torn_first_epoch_checkpoint_is_repaired() {
     for torn in [
         None,
         Some(""),
@@ -352,7 +352,7 @@ fn first_epochs_are_written_in_place_and_what_a_crash_leaves_of_them_is_made_goo
 }
 
 #[test]
-fn log_that_is_not_open_answers_so() {
+fn unopened_log_rejects_appends_and_reads() {
     let mut host = Host::new(small_config(), fresh());
     assert_eq!(host.append(&batch(0)), Err(AppendError::NotOpen));
     let request = host.request(0);
@@ -360,7 +360,7 @@ fn log_that_is_not_open_answers_so() {
 }
 
 #[test]
-fn fresh_partition_names_its_topic() {
+fn new_partition_stores_its_topic_id() {
     let (host, _) = filled(1);
     let text = host.files()["partition.metadata"].clone();
     assert_eq!(text, b"version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw");
@@ -370,7 +370,7 @@ fn fresh_partition_names_its_topic() {
 }
 
 #[test]
-fn folder_of_another_topic_is_refused() {
+fn directory_of_another_topic_takes_the_log_offline() {
     let (host, _) = filled(1);
     let (disk, _) = host.stop();
     let hint = OpenHint {

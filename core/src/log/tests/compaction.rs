@@ -75,11 +75,10 @@ fn write(host: &mut Host, records: &[(u8, Option<u8>)]) {
 
 /// Writes batches of all codecs over twelve keys.
 pub(super) fn fill(host: &mut Host, seed: u64, batches: u8) {
-    let mut draw = Draw(seed * 7919 + 1);
+    let mut rng = Draw(seed * 7919 + 1);
     for value in 0..batches {
         let codec = Compression::of(CompressionType::from_id(value % 5).unwrap());
-        let records =
-            [(); 3].map(|()| (draw.below(12) as u8, (draw.below(4) > 0).then_some(value)));
+        let records = [(); 3].map(|()| (rng.below(12) as u8, (rng.below(4) > 0).then_some(value)));
         write_with(host, BatchBuilder::new(codec), &records);
     }
 }
@@ -126,7 +125,7 @@ fn live(rows: &[Row]) -> Vec<Row> {
         .collect()
 }
 
-fn eager() -> config::LogConfig {
+fn short_max_lag() -> config::LogConfig {
     let mut config = config::LogConfig::default();
     config.max_compaction_lag_ms = 2000;
     config
@@ -161,7 +160,7 @@ fn clean_with(host: &mut Host, config: &config::LogConfig, high_watermark: Offse
 }
 
 pub(super) fn clean(host: &mut Host) -> bool {
-    clean_with(host, &eager(), host.log.end())
+    clean_with(host, &short_max_lag(), host.log.end())
 }
 
 pub(super) fn wait(host: &mut Host, millis: i64) {
@@ -193,7 +192,7 @@ fn idle_log_keeps_the_latest_record_of_each_key_at_any_map_size() {
         fill(&mut host, seed, 20);
         let expected = latest(&rows(&mut host));
         for _ in 0..62 {
-            start(&mut host, &eager(), 60, map_bytes);
+            start(&mut host, &short_max_lag(), 60, map_bytes);
             finish(&mut host);
         }
         assert_eq!(rows(&mut host), expected);
@@ -231,7 +230,7 @@ fn tombstone_stays_until_its_horizon_and_while_a_replica_lags() {
     host.log.set_fully_replicated(true);
     wait(&mut host, DAY_MS);
     clean(&mut host);
-    // Reading asserts that a consumer reaches the log end, although the last records are gone.
+    // `read_all` asserts that a consumer reaches the log end offset, although the last records were removed.
     assert_eq!(offsets(&mut host), [0]);
     let performed = host.performed;
     clean(&mut host);
@@ -282,7 +281,7 @@ fn truncation_lowers_the_removal_offset_durably() {
 }
 
 #[test]
-fn inherited_removal_offset_counts_once_it_survives_a_power_loss() {
+fn inherited_removal_offset_is_confirmed_only_when_durable() {
     let mut host = opened(compacted());
     host.log.enable_removal_offset();
     assert!(!host.with(|log, cx| log.raise_removal_offset(cx, 40)));
@@ -347,7 +346,7 @@ fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
         (host.now, host.budget, host.order) = (now, budget, Some(Draw(budget + 1)));
         host.log.set_fully_replicated(true);
         host.log.enable_removal_offset();
-        let is_over = clean(&mut host);
+        let is_complete = clean(&mut host);
         for keep in [
             Keep::All,
             Keep::None,
@@ -374,30 +373,33 @@ fn crash_at_every_operation_of_a_pass_and_of_its_recovery_changes_no_key() {
                     Keep::All
                 });
                 let mut host = Host::opened(host.disk, small_config(), hint);
-                let what = format!("{budget} {keep:?} {second} {:?}", host.files().keys());
+                let context = format!("{budget} {keep:?} {second} {:?}", host.files().keys());
                 assert_eq!(
                     (host.log.start(), host.log.end()),
                     (0, end),
-                    "{what} {:?}",
+                    "{context} {:?}",
                     host.events
                 );
                 let after = rows(&mut host);
-                assert_eq!(live(&after), live(&before), "{what}");
-                assert!(after.iter().all(|row| before.contains(row)), "{what}");
-                assert_eq!(host.log.probe().epochs, epochs, "{what}");
+                assert_eq!(live(&after), live(&before), "{context}");
+                assert!(after.iter().all(|row| before.contains(row)), "{context}");
+                assert_eq!(host.log.probe().epochs, epochs, "{context}");
                 let mut removed = latest(&before)
                     .into_iter()
                     .filter(|row| !after.contains(row));
-                assert!(removed.all(|row| row.0 < host.log.removals().end), "{what}");
+                assert!(
+                    removed.all(|row| row.0 < host.log.removals().end),
+                    "{context}"
+                );
                 assert!(
                     ![".swap", ".cleaned", ".deleted"]
                         .iter()
-                        .any(|suffix| what.contains(suffix)),
-                    "{what}"
+                        .any(|suffix| context.contains(suffix)),
+                    "{context}"
                 );
             }
         }
-        if is_over {
+        if is_complete {
             break;
         }
     }
@@ -412,7 +414,7 @@ fn reads_deletion_and_truncation_work_at_every_operation_of_a_pass() {
     for budget in 0.. {
         let mut host = Host::opened(disk.clone(), compacted(), hint);
         (host.budget, host.order) = (budget, Some(Draw(budget + 1)));
-        start(&mut host, &eager(), end - 3, 4096);
+        start(&mut host, &short_max_lag(), end - 3, 4096);
         if finish(&mut host) {
             assert!(budget > 30);
             break;
@@ -425,7 +427,7 @@ fn reads_deletion_and_truncation_work_at_every_operation_of_a_pass() {
         host.run();
         let is_read = |event: &&LogEvent| matches!(event, LogEvent::ReadDone { result: Ok(slice), .. } if slice.size > 0);
         assert_eq!(host.events.iter().filter(is_read).count() as i64, end);
-        let kept = if budget % 2 == 0 {
+        let retained = if budget % 2 == 0 {
             host.with(|log, cx| log.delete_before(cx, 54, StartReason::DeleteRecords));
             54..end
         } else {
@@ -436,7 +438,7 @@ fn reads_deletion_and_truncation_work_at_every_operation_of_a_pass() {
         let expected: Vec<Row> = before
             .iter()
             .copied()
-            .filter(|row| kept.contains(&row.0))
+            .filter(|row| retained.contains(&row.0))
             .collect();
         let (disk, hint) = host.stop();
         assert_eq!(
@@ -467,16 +469,16 @@ fn fetched_range_of_a_replaced_segment_stays_readable_for_the_delete_delay() {
 
 #[test]
 fn full_disk_delays_compaction_and_loses_nothing() {
-    let rules: [FailRule; 3] = [
+    let predicates: [FailRule; 3] = [
         |op| matches!(op, FileOp::Open { path, .. } if path.name().ends_with(".index.cleaned")),
         |op| matches!(op, FileOp::Write { data, .. } if data.leaves_reserve),
         |op| matches!(op, FileOp::Rename { to, .. } if to.name().ends_with(".log")),
     ];
-    for rule in rules {
+    for predicate in predicates {
         let mut host = opened(compacted());
         fill(&mut host, 1, 12);
         let expected = latest(&rows(&mut host));
-        (host.fail, host.budget) = (Some((rule, FaultKind::NoSpace)), 300);
+        (host.fail, host.budget) = (Some((predicate, FaultKind::NoSpace)), 300);
         if clean(&mut host) {
             assert!(host.files().keys().all(|name| !name.ends_with(".cleaned")));
         }
@@ -532,7 +534,7 @@ fn replicate(leader: &mut Host, config: LogConfig) -> Host {
 }
 
 #[test]
-fn follower_tells_gaps_from_lost_writes_and_truncates_into_them() {
+fn follower_distinguishes_gaps_from_lost_writes_and_truncates_into_them() {
     let mut leader = half_cleaned();
     clean(&mut leader);
     let all = rows(&mut leader);
@@ -547,10 +549,10 @@ fn follower_tells_gaps_from_lost_writes_and_truncates_into_them() {
     for offset in 0..leader.log.end() {
         let mut follower = Host::opened(disk.clone(), config.clone(), after_crash(0, 0));
         assert_eq!((follower.log.start(), follower.log.end()), (0, hint.synced));
-        let least = follower.log.end_after_truncation(offset);
+        let lower_bound = follower.log.end_after_truncation(offset);
         follower.with(|log, cx| log.truncate_to(cx, offset));
         follower.run();
-        assert!((least..=offset).contains(&follower.log.end()));
+        assert!((lower_bound..=offset).contains(&follower.log.end()));
         assert_eq!(
             rows(&mut follower),
             all[..all.partition_point(|row| row.0 < follower.log.end())]
@@ -564,7 +566,7 @@ fn follower_tells_gaps_from_lost_writes_and_truncates_into_them() {
 }
 
 #[test]
-fn aborted_records_go_and_markers_outlive_their_records() {
+fn aborted_records_are_removed_and_markers_outlive_their_records() {
     let config = LogConfig {
         segment_bytes: 100,
         ..compacted()

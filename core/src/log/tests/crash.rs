@@ -12,9 +12,9 @@ use super::{
     layout::check_layout,
 };
 
-/// What the outside world knows when the process dies.
+/// The offsets that the host has observed or checkpointed at the time of the crash.
 #[derive(Clone, Debug, Default)]
-struct Known {
+struct Observed {
     start: Offset,
     flushed: Offset,
     end: Offset,
@@ -23,46 +23,46 @@ struct Known {
 
 const BATCHES: i64 = 26;
 
-/// Appends, flushes, checkpoints, rolls and deletes until the budget is used up.
-fn work(host: &mut Host, known: &mut Known) -> Option<()> {
-    let alive = |host: &mut Host, known: &mut Known| {
+/// Appends, flushes, checkpoints, rolls and deletes until the operation budget is exhausted.
+fn run_workload(host: &mut Host, observed: &mut Observed) -> Option<()> {
+    let run_and_observe = |host: &mut Host, observed: &mut Observed| {
         let is_alive = host.run();
-        known.flushed = known.flushed.max(host.log.flushed_end());
-        known.end = known.end.max(host.log.end());
+        observed.flushed = observed.flushed.max(host.log.flushed_end());
+        observed.end = observed.end.max(host.log.end());
         is_alive.then_some(())
     };
     host.open();
-    alive(host, known)?;
+    run_and_observe(host, observed)?;
     for at in 0..BATCHES {
         host.append(&batch(at)).unwrap();
-        known.end = host.log.end();
+        observed.end = host.log.end();
         if at % 3 == 0 {
-            alive(host, known)?;
+            run_and_observe(host, observed)?;
         }
         if at % 4 == 1 {
             host.flush();
-            alive(host, known)?;
+            run_and_observe(host, observed)?;
         }
         if at % 9 == 8 {
             host.with(|log, cx| log.write_indexes(cx));
-            alive(host, known)?;
-            known.checkpoint = host.log.recovery_point();
+            run_and_observe(host, observed)?;
+            observed.checkpoint = host.log.recovery_point();
         }
         if at == 20 {
-            // The host makes the start durable before it answers.
-            known.start = 17;
+            // The host makes the log start offset durable before it responds.
+            observed.start = 17;
             host.with(|log, cx| log.delete_before(cx, 17, StartReason::DeleteRecords));
-            alive(host, known)?;
+            run_and_observe(host, observed)?;
         }
         if at == 23 {
             host.now.instant = host.now.instant.plus_millis(60_000);
             host.with(|log, cx| log.on_timeout(cx));
-            alive(host, known)?;
+            run_and_observe(host, observed)?;
         }
     }
     host.flush();
-    alive(host, known)?;
-    known.checkpoint = host.log.recovery_point();
+    run_and_observe(host, observed)?;
+    observed.checkpoint = host.log.recovery_point();
     Some(())
 }
 
@@ -73,57 +73,60 @@ fn stored(offset: Offset) -> Vec<u8> {
     bytes
 }
 
-/// Opens what a crash left, and checks that it holds all that was flushed and nothing invented.
-fn check(disk: Disk, known: &Known, what: &str) -> Host {
-    let hint = hint(known);
+/// Recovers the log and checks that it has every flushed record, and only records that were appended.
+fn check(disk: Disk, observed: &Observed, context: &str) -> Host {
+    let hint = hint(observed);
     let mut host = Host::opened(disk, small_config(), hint);
     assert!(
         host.log.is_open(),
-        "{what}: {known:?} {:?} {:?}",
+        "{context}: {observed:?} {:?} {:?}",
         host.events,
         host.files().keys()
     );
     let (start, end) = (host.log.start(), host.log.end());
-    assert!(end >= known.flushed, "{what}: {known:?} lost {end}");
     assert!(
-        end <= known.end.max(known.start),
-        "{what}: {known:?} invented {end}"
+        end >= observed.flushed,
+        "{context}: {observed:?} lost {end}"
     );
-    assert!(start >= known.start, "{what}");
+    assert!(
+        end <= observed.end.max(observed.start),
+        "{context}: {observed:?} invented {end}"
+    );
+    assert!(start >= observed.start, "{context}");
     let all = host
         .read_all()
-        .unwrap_or_else(|error| panic!("{what}: {known:?} {error} {:?}", host.events));
+        .unwrap_or_else(|error| panic!("{context}: {observed:?} {error} {:?}", host.events));
     let mut expected = Vec::new();
     let mut at = start / 2 * 2;
     while at < end {
         expected.extend(stored(at));
         at += 2;
     }
-    assert_eq!(all, expected, "{what}: {known:?}");
+    assert_eq!(all, expected, "{context}: {observed:?}");
     host
 }
 
-fn hint(known: &Known) -> OpenHint {
+fn hint(observed: &Observed) -> OpenHint {
     OpenHint {
-        log_start: known.start,
-        recovery_point: known.checkpoint,
-        synced: known.flushed,
+        log_start: observed.start,
+        recovery_point: observed.checkpoint,
+        synced: observed.flushed,
         clean: false,
         fresh: Some(TOPIC_ID),
         shared_name: false,
     }
 }
 
-fn crashed(seed: u64, budget: u64) -> (Host, Known, bool) {
+fn crashed(seed: u64, budget: u64) -> (Host, Observed, bool) {
     let mut host = Host::new(small_config(), fresh());
     host.order = (seed > 0).then_some(Draw(seed));
     host.budget = budget;
-    let mut known = Known::default();
-    let is_over = work(&mut host, &mut known).is_some();
-    (host, known, is_over)
+    let mut observed = Observed::default();
+    let is_complete = run_workload(&mut host, &mut observed).is_some();
+    (host, observed, is_complete)
 }
 
-fn keeps(budget: u64) -> [Keep; 4] {
+fn crash_modes(budget: u64) -> [Keep; 4] {
     [
         Keep::All,
         Keep::None,
@@ -136,27 +139,27 @@ fn keeps(budget: u64) -> [Keep; 4] {
 fn crash_at_every_operation_loses_nothing_flushed() {
     for seed in 0..6 {
         for budget in 0.. {
-            let (host, known, is_over) = crashed(seed * 7919, budget);
-            for keep in keeps(budget + seed * 1000) {
+            let (host, observed, is_complete) = crashed(seed * 7919, budget);
+            for keep in crash_modes(budget + seed * 1000) {
                 let mut disk = host.disk.clone();
                 disk.crash(keep);
-                let what = format!("seed {seed} budget {budget} {keep:?}");
-                let mut host = check(disk, &known, &what);
-                // What recovery served must outlive a power loss that follows at once.
-                let served = Known {
+                let context = format!("seed {seed} budget {budget} {keep:?}");
+                let mut host = check(disk, &observed, &context);
+                // Recovered records must survive an immediate power loss.
+                let served = Observed {
                     flushed: host.log.flushed_end(),
                     end: host.log.end(),
-                    ..known.clone()
+                    ..observed.clone()
                 };
                 let mut disk = host.disk.clone();
                 disk.crash(Keep::None);
-                check(disk, &served, &format!("{what}, then power loss"));
+                check(disk, &served, &format!("{context}, then power loss"));
                 host.run();
                 host.flush_all();
-                check_layout(&host, &what);
+                check_layout(&host, &context);
             }
-            if is_over {
-                assert!(budget > 80, "the work is worth crashing: {budget}");
+            if is_complete {
+                assert!(budget > 80, "too few crash points: {budget}");
                 break;
             }
         }
@@ -166,25 +169,25 @@ fn crash_at_every_operation_loses_nothing_flushed() {
 #[test]
 fn crash_at_every_operation_of_recovery_loses_nothing_flushed() {
     for budget in (3..400).step_by(7) {
-        let (host, known, _) = crashed(budget * 31, budget);
+        let (host, observed, _) = crashed(budget * 31, budget);
         let mut disk = host.disk;
         disk.crash(Keep::Some(budget + 9));
         for again in 0.. {
-            let mut host = Host::on(disk.clone(), small_config(), hint(&known));
+            let mut host = Host::on(disk.clone(), small_config(), hint(&observed));
             host.budget = again;
             host.order = Some(Draw(budget + 17));
             host.open();
-            let is_over = host.run();
-            for keep in keeps(again) {
+            let is_complete = host.run();
+            for keep in crash_modes(again) {
                 let mut disk = host.disk.clone();
                 disk.crash(keep);
                 check(
                     disk,
-                    &known,
+                    &observed,
                     &format!("budget {budget} again {again} {keep:?}"),
                 );
             }
-            if is_over {
+            if is_complete {
                 break;
             }
         }
@@ -192,28 +195,28 @@ fn crash_at_every_operation_of_recovery_loses_nothing_flushed() {
 }
 
 #[test]
-fn crash_at_every_operation_leaves_no_synced_record_without_its_topic_s_id() {
+fn crash_at_every_operation_leaves_no_flushed_record_without_a_topic_id() {
     for budget in 0.. {
-        let (host, known, is_over) = crashed(budget * 13, budget);
-        for keep in keeps(budget) {
+        let (host, observed, is_complete) = crashed(budget * 13, budget);
+        for keep in crash_modes(budget) {
             let mut disk = host.disk.clone();
             disk.crash(keep);
-            let mut flushed = known.flushed;
+            let mut flushed = observed.flushed;
             let mut lost = keep;
-            // What is left is opened, served, and lost again: nothing but the id says whose it is.
+            // Recover and crash twice. Without a flushed offset, only the topic id identifies the directory.
             for again in 0..2 {
                 let hint = OpenHint {
                     synced: 0,
                     shared_name: true,
-                    ..hint(&known)
+                    ..hint(&observed)
                 };
                 let mut host = Host::opened(disk, small_config(), hint);
-                let what = format!("budget {budget} {keep:?} {again}: {:?}", host.events);
+                let context = format!("budget {budget} {keep:?} {again}: {:?}", host.events);
                 for event in &host.events {
                     if let LogEvent::Foreign { owner, is_empty } = event {
-                        assert_eq!(*owner, None, "{what}");
-                        assert_eq!(flushed, 0, "{what}");
-                        assert!(*is_empty || !matches!(lost, Keep::All), "{what}");
+                        assert_eq!(*owner, None, "{context}");
+                        assert_eq!(flushed, 0, "{context}");
+                        assert!(*is_empty || !matches!(lost, Keep::All), "{context}");
                     }
                 }
                 flushed = host.log.flushed_end().max(flushed);
@@ -222,34 +225,34 @@ fn crash_at_every_operation_leaves_no_synced_record_without_its_topic_s_id() {
                 disk = host.disk;
             }
         }
-        if is_over {
+        if is_complete {
             break;
         }
     }
 }
 
 #[test]
-fn crashed_log_goes_on() {
+fn recovered_log_accepts_appends() {
     for budget in (40..300).step_by(11) {
-        let (host, mut known, _) = crashed(budget, budget);
+        let (host, mut observed, _) = crashed(budget, budget);
         let mut disk = host.disk;
         disk.crash(Keep::Some(budget));
-        let mut host = check(disk, &known, "go on");
+        let mut host = check(disk, &observed, "recovered");
         while host.log.end() < 70 {
             let seed = host.log.end() / 2;
             host.append(&batch(seed)).unwrap();
         }
         host.run();
         host.flush_all();
-        known.flushed = host.log.flushed_end();
-        known.end = host.log.end();
-        known.start = host.log.start();
-        known.checkpoint = host.log.recovery_point();
-        assert_eq!(known.flushed, 70);
+        observed.flushed = host.log.flushed_end();
+        observed.end = host.log.end();
+        observed.start = host.log.start();
+        observed.checkpoint = host.log.recovery_point();
+        assert_eq!(observed.flushed, 70);
         let mut disk = host.disk;
         disk.crash(Keep::None);
-        let host = check(disk, &known, "after going on");
-        check_layout(&host, "after going on");
+        let host = check(disk, &observed, "after more appends");
+        check_layout(&host, "after more appends");
     }
 }
 
@@ -302,20 +305,20 @@ fn planted_bugs_of_the_log_lose_data() {
             let mut host = Host::new(small_config(), fresh());
             host.planted = crate::planted::PlantedSet::only(bug);
             host.budget = budget;
-            let mut known = Known::default();
-            work(&mut host, &mut known);
+            let mut observed = Observed::default();
+            run_workload(&mut host, &mut observed);
             let mut disk = host.disk;
             disk.crash(Keep::All);
-            let mut host = Host::on(disk, small_config(), hint(&known));
+            let mut host = Host::on(disk, small_config(), hint(&observed));
             host.planted = crate::planted::PlantedSet::only(bug);
             host.open();
             host.run();
-            let flushed = host.log.flushed_end().max(known.flushed);
+            let flushed = host.log.flushed_end().max(observed.flushed);
             let mut disk = host.disk;
             disk.crash(Keep::None);
-            let host = Host::opened(disk, small_config(), hint(&known));
+            let host = Host::opened(disk, small_config(), hint(&observed));
             lost += u32::from(!host.log.is_open() || host.log.end() < flushed);
         }
-        assert!(lost > 0, "{bug:?} never shows");
+        assert!(lost > 0, "{bug:?} never loses data");
     }
 }

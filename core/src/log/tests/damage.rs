@@ -1,4 +1,4 @@
-//! Damage of any byte: the log opens, repairs, or refuses by name, and never serves wrong bytes.
+//! After corruption of any byte, the log repairs itself or goes offline naming the file. It never serves wrong bytes.
 
 use crate::{
     event::OfflineReason,
@@ -10,7 +10,7 @@ use super::{
     host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
 };
 
-fn folder() -> (Disk, OpenHint, Vec<u8>) {
+fn stopped_log() -> (Disk, OpenHint, Vec<u8>) {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -23,41 +23,41 @@ fn folder() -> (Disk, OpenHint, Vec<u8>) {
     (disk, hint, expected)
 }
 
-/// Opens a damaged folder and reads all of it; what is served must be a prefix of what was stored.
-fn try_damage(disk: Disk, hint: OpenHint, expected: &[u8], what: &str) -> bool {
+/// Opens a corrupt log and checks that it serves a prefix of the stored data. Returns whether it went offline.
+fn check_corrupt_log(disk: Disk, hint: OpenHint, expected: &[u8], context: &str) -> bool {
     let mut host = Host::opened(disk, small_config(), hint);
     let mut served = Vec::new();
     let mut offset = host.log.start();
     while host.log.is_open() && offset < host.log.end() {
         let request = host.request(offset);
         let Ok(slice) = host.read(request) else { break };
-        assert!(slice.next_offset > offset, "{what}: stuck at {offset}");
+        assert!(slice.next_offset > offset, "{context}: stuck at {offset}");
         served.extend(host.bytes(&slice));
         offset = slice.next_offset;
     }
     let mut expected = expected.to_vec();
     if hint.recovery_point == 0 {
-        // Past the recovery point nothing tells which leader epoch a batch had.
+        // The CRC excludes the leader epoch, so its corruption is undetectable above the recovery point.
         mask_epochs(&mut served);
         mask_epochs(&mut expected);
     }
     assert!(
         expected.starts_with(&served),
-        "{what}: wrong bytes were served"
+        "{context}: wrong bytes were served"
     );
-    let is_named = host
+    let is_offline = host
         .events
         .iter()
         .any(|event| matches!(event, LogEvent::Offline { .. }));
     if hint.recovery_point.max(hint.synced) >= 26 {
         assert!(
-            is_named || served.len() == expected.len(),
-            "{what}: {} of {} bytes, silently",
+            is_offline || served.len() == expected.len(),
+            "{context}: {} of {} bytes, silently",
             served.len(),
             expected.len()
         );
     }
-    is_named
+    is_offline
 }
 
 fn mask_epochs(bytes: &mut [u8]) {
@@ -69,8 +69,8 @@ fn mask_epochs(bytes: &mut [u8]) {
 }
 
 #[test]
-fn every_damaged_byte_is_repaired_or_refused_by_name() {
-    let (disk, clean, expected) = folder();
+fn every_corrupt_byte_is_repaired_or_reported() {
+    let (disk, clean, expected) = stopped_log();
     let unclean = OpenHint {
         clean: false,
         ..clean
@@ -79,72 +79,80 @@ fn every_damaged_byte_is_repaired_or_refused_by_name() {
         fresh: Some(TOPIC_ID),
         ..OpenHint::default()
     };
-    let marked = OpenHint {
+    let flushed = OpenHint {
         synced: clean.synced,
         ..torn
     };
-    let mut refused = 0;
+    let mut offline_count = 0;
     let mut all = 0;
     for (name, bytes) in disk.files(&dir()) {
         for at in 0..bytes.len() {
             for flip in [0x01, 0x80] {
-                let mut damaged = bytes.clone();
-                damaged[at] ^= flip;
-                for hint in [clean, unclean, torn, marked] {
+                let mut corrupt = bytes.clone();
+                corrupt[at] ^= flip;
+                for hint in [clean, unclean, torn, flushed] {
                     let mut disk = disk.clone();
-                    disk.damage(&dir().join(&name), Some(damaged.clone()));
-                    let what = format!("{name} byte {at} ^ {flip:#x} {hint:?}");
+                    disk.damage(&dir().join(&name), Some(corrupt.clone()));
+                    let context = format!("{name} byte {at} ^ {flip:#x} {hint:?}");
                     all += 1;
-                    refused += u32::from(try_damage(disk, hint, &expected, &what));
+                    offline_count += u32::from(check_corrupt_log(disk, hint, &expected, &context));
                 }
             }
         }
     }
-    assert!(refused > 1000 && refused < all, "{refused} of {all}");
+    assert!(
+        offline_count > 1000 && offline_count < all,
+        "{offline_count} of {all}"
+    );
 }
 
 #[test]
-fn every_cut_and_every_missing_file_is_repaired_or_refused_by_name() {
-    let (disk, clean, expected) = folder();
+fn every_truncated_or_missing_file_is_repaired_or_reported() {
+    let (disk, clean, expected) = stopped_log();
     let unclean = OpenHint {
         clean: false,
         ..clean
     };
-    let marked = OpenHint {
+    let flushed = OpenHint {
         recovery_point: 0,
         fresh: Some(TOPIC_ID),
         ..unclean
     };
     for (name, bytes) in disk.files(&dir()) {
-        for hint in [clean, unclean, marked] {
-            let mut gone = disk.clone();
-            gone.damage(&dir().join(&name), None);
-            // A first segment that is missing cannot be told from one that retention deleted.
+        for hint in [clean, unclean, flushed] {
+            let mut missing = disk.clone();
+            missing.damage(&dir().join(&name), None);
+            // A missing first segment is indistinguishable from one that retention deleted.
             if !name.starts_with("00000000000000000000.log") {
-                try_damage(gone, hint, &expected, &format!("{name} missing {hint:?}"));
+                check_corrupt_log(
+                    missing,
+                    hint,
+                    &expected,
+                    &format!("{name} missing {hint:?}"),
+                );
             }
             for len in 0..bytes.len() {
                 let mut disk = disk.clone();
                 disk.damage(&dir().join(&name), Some(bytes[..len].to_vec()));
-                try_damage(
+                check_corrupt_log(
                     disk,
                     hint,
                     &expected,
-                    &format!("{name} cut at {len} {hint:?}"),
+                    &format!("{name} truncated to {len} {hint:?}"),
                 );
             }
             let mut disk = disk.clone();
             let mut longer = bytes.clone();
             longer.extend([0; 100]);
             disk.damage(&dir().join(&name), Some(longer));
-            try_damage(disk, hint, &expected, &format!("{name} longer {hint:?}"));
+            check_corrupt_log(disk, hint, &expected, &format!("{name} longer {hint:?}"));
         }
     }
 }
 
 #[test]
-fn missing_and_empty_indexes_are_built_again() {
-    let (disk, hint, expected) = folder();
+fn missing_and_empty_indexes_are_rebuilt() {
+    let (disk, hint, expected) = stopped_log();
     for empty in [false, true] {
         let mut disk = disk.clone();
         for name in disk.files(&dir()).keys() {
@@ -166,7 +174,7 @@ fn missing_and_empty_indexes_are_built_again() {
 /// Found by seed 0x29.
 #[test]
 fn index_position_past_the_end_of_a_segment_does_not_fail_a_read() {
-    let (mut disk, hint, _) = folder();
+    let (mut disk, hint, _) = stopped_log();
     let name = "00000000000000000000.index";
     let mut index = disk.files(&dir()).remove(name).unwrap();
     for entry in index.chunks_mut(8) {
@@ -229,9 +237,9 @@ fn wrong_index_position_in_the_active_segment_does_not_fail_a_read() {
     }
 }
 
-/// Damage past the recovery point, in records that were synced, is no torn tail; what was never synced behind them is.
+/// Above the recovery point, a corrupt batch is a torn write only if it is also above the flushed offset.
 #[test]
-fn synced_mark_tells_damage_from_a_torn_tail() {
+fn flushed_offset_distinguishes_corruption_from_a_torn_tail() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -248,17 +256,17 @@ fn synced_mark_tells_damage_from_a_torn_tail() {
     assert_eq!((hint.synced, host.log.end()), (6, 8));
     let name = "00000000000000000000.log";
     let bytes = host.files().remove(name).unwrap();
-    let mut left = host.disk;
-    left.crash(Keep::All);
+    let mut crashed = host.disk;
+    crashed.crash(Keep::All);
     for at in 0..4 {
         let size = bytes.len() / 4;
-        let mut damaged = bytes.clone();
-        damaged[at * size + size - 1] ^= 1;
-        let mut disk = left.clone();
-        disk.damage(&dir().join(name), Some(damaged.clone()));
+        let mut corrupt = bytes.clone();
+        corrupt[at * size + size - 1] ^= 1;
+        let mut disk = crashed.clone();
+        disk.damage(&dir().join(name), Some(corrupt.clone()));
         let host = Host::opened(disk, small_config(), hint);
         if at == 3 {
-            assert_eq!(host.log.end(), 6, "cut at what was synced");
+            assert_eq!(host.log.end(), 6, "truncated to the flushed offset");
             continue;
         }
         let offline = host.events.iter().find_map(|event| match event {
@@ -268,6 +276,6 @@ fn synced_mark_tells_damage_from_a_torn_tail() {
         let position = u64::try_from(at * size).unwrap();
         let expected = (dir().join(name), Some(position), OfflineReason::Damaged);
         assert_eq!(offline, Some(expected));
-        assert_eq!(host.files()[name], damaged, "nothing is cut");
+        assert_eq!(host.files()[name], corrupt, "the file is not truncated");
     }
 }

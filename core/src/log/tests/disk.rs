@@ -1,4 +1,4 @@
-//! A disk that tells apart what is in the page cache and what is durable, per file and per directory entry.
+//! An in-memory disk that separates the page cache from durable state, per file and per directory entry.
 
 use std::collections::BTreeMap;
 
@@ -42,14 +42,14 @@ struct Dir {
     unsynced: Vec<(u64, EntryChange)>,
 }
 
-/// What a power loss keeps of what was not synced.
+/// The unsynced changes that survive a crash.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Keep {
-    /// Everything: only the process died.
+    /// All: a process crash.
     All,
-    /// Nothing.
+    /// None: a power loss.
     None,
-    /// A subset drawn from this seed.
+    /// A random subset, from this seed.
     Some(u64),
 }
 
@@ -260,7 +260,7 @@ impl Disk {
             let inode = self.inode(target.file)?;
             let mut later = Vec::new();
             for (tick, change) in std::mem::take(&mut inode.unsynced) {
-                // Only what had completed before the sync was submitted is promised.
+                // An fsync only covers the changes that completed before it was submitted.
                 if tick <= submitted && later.is_empty() {
                     apply(&mut inode.durable, &change);
                 } else {
@@ -286,7 +286,11 @@ impl Disk {
     }
 
     fn rename(&mut self, from: &FilePath, to: &FilePath) -> Result<OpResult, StorageFault> {
-        assert_eq!(from.parent(), to.parent(), "renames stay within a folder");
+        assert_eq!(
+            from.parent(),
+            to.parent(),
+            "renames stay within a directory"
+        );
         let dir = self
             .dir(&from.parent())
             .ok_or_else(|| fault(FaultKind::NotFound))?;
@@ -298,21 +302,18 @@ impl Disk {
         Ok(OpResult::Done)
     }
 
-    /// The process dies; with it, unless `Keep::All`, what was not synced.
+    /// Closes all files, and discards the unsynced changes that `keep` does not select.
     pub(crate) fn crash(&mut self, keep: Keep) {
         self.open.clear();
-        let mut draw = match keep {
+        let mut rng = match keep {
             Keep::All => return,
             Keep::None => None,
             Keep::Some(seed) => Some(Draw(seed | 1)),
         };
-        let mut kept = || {
-            draw.as_mut()
-                .is_some_and(|draw| draw.next().is_multiple_of(2))
-        };
+        let mut survives = || rng.as_mut().is_some_and(|rng| rng.next().is_multiple_of(2));
         for inode in &mut self.inodes {
             for (_, change) in std::mem::take(&mut inode.unsynced) {
-                if kept() {
+                if survives() {
                     apply(&mut inode.durable, &change);
                 }
             }
@@ -320,7 +321,7 @@ impl Disk {
         }
         for dir in &mut self.dirs {
             for (_, change) in std::mem::take(&mut dir.unsynced) {
-                if kept() {
+                if survives() {
                     apply_entry(&mut dir.durable, &change);
                 }
             }
@@ -328,7 +329,7 @@ impl Disk {
         }
     }
 
-    /// Shows the files of a folder.
+    /// Returns the name and content of each file in a directory.
     pub(crate) fn files(&self, path: &FilePath) -> BTreeMap<String, Vec<u8>> {
         let Some(dir) = self.dir(path) else {
             return BTreeMap::new();
@@ -347,14 +348,14 @@ impl Disk {
         self.open.len()
     }
 
-    /// Shows the names in a folder.
+    /// Returns the names in a directory.
     pub(crate) fn names(&self, path: &FilePath) -> Vec<String> {
         self.dir(path)
             .map(|dir| self.dirs[dir].cache.keys().cloned().collect())
             .unwrap_or_default()
     }
 
-    /// Puts other bytes into a file, durably; removes it when there are none.
+    /// Durably replaces a file's content, or removes the file if `bytes` is `None`.
     pub(crate) fn damage(&mut self, path: &FilePath, bytes: Option<Vec<u8>>) {
         let dir = self.dir(&path.parent()).unwrap();
         let Some(bytes) = bytes else {
@@ -369,7 +370,7 @@ impl Disk {
         self.inodes[*inode].durable = bytes;
     }
 
-    /// Reads through an open file, as a driver does for a promised range.
+    /// Reads a file range, as a driver does when it sends a fetch response.
     pub(crate) fn range(&self, file: FileId, at: u64, len: u32) -> Vec<u8> {
         let inode = &self.inodes[self.open[&file]];
         let from = usize::try_from(at).unwrap();
@@ -377,7 +378,7 @@ impl Disk {
     }
 }
 
-/// A small generator, stable for ever.
+/// A xorshift generator, so that seeds do not depend on a library version.
 #[derive(Clone, Debug)]
 pub(crate) struct Draw(pub(crate) u64);
 

@@ -1,4 +1,4 @@
-//! Operations that fail.
+//! Failed storage operations.
 
 use crate::{
     event::{Event, OfflineReason},
@@ -16,7 +16,7 @@ fn is_write(op: &FileOp) -> bool {
     matches!(op, FileOp::Write { .. })
 }
 
-fn is_growth(op: &FileOp) -> bool {
+fn needs_space(op: &FileOp) -> bool {
     matches!(op, FileOp::Write { .. } | FileOp::Open { create: true, .. })
 }
 
@@ -24,8 +24,8 @@ fn is_sync(op: &FileOp) -> bool {
     matches!(op, FileOp::Sync { .. })
 }
 
-/// Appends batches, of which those from `from` on find no space for a while.
-fn full_disk(seed: u64, from: i64, rule: fn(&FileOp) -> bool) -> Host {
+/// Appends batches; the disk is temporarily full starting with batch `from`.
+fn full_disk(seed: u64, from: i64, predicate: fn(&FileOp) -> bool) -> Host {
     let mut host = Host::new(small_config(), fresh());
     host.order = (seed > 0).then_some(Draw(seed));
     host.open();
@@ -43,7 +43,7 @@ fn full_disk(seed: u64, from: i64, rule: fn(&FileOp) -> bool) -> Host {
         }
         if seed == from && !failing && host.fail.is_none() {
             failing = true;
-            host.fail = Some((rule, FaultKind::NoSpace));
+            host.fail = Some((predicate, FaultKind::NoSpace));
             for more in 1..4 {
                 let _ = host.append(&batch(seed + more));
             }
@@ -58,7 +58,7 @@ fn full_disk(seed: u64, from: i64, rule: fn(&FileOp) -> bool) -> Host {
     host
 }
 
-/// A roll is taken back while its files are still being created: whichever the disk does first, none of them stays.
+/// A roll is undone while its files are being created. No file may remain, in any completion order.
 #[test]
 fn segment_that_was_never_written_leaves_no_file_behind() {
     for seed in 1..300 {
@@ -88,10 +88,10 @@ fn segment_that_was_never_written_leaves_no_file_behind() {
     }
 }
 
-/// What recovery keeps is counted only once it was written again: the cache may show bytes that no sync will make durable.
-/// Regression test for a bug found by single-broker swarm seed 0x18.
+/// Recovery must rewrite unflushed batches before it trusts them: after a failed fsync, the page cache may hold clean
+/// pages that are not on disk. Found by single-broker swarm seed 0x18.
 #[test]
-fn batch_that_finds_no_space_to_be_written_again_is_not_believed() {
+fn recovery_that_cannot_rewrite_a_batch_takes_the_log_offline() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -117,17 +117,21 @@ fn batch_that_finds_no_space_to_be_written_again_is_not_believed() {
     );
     host.disk.crash(Keep::All);
     let mut host = Host::opened(host.disk, small_config(), hint);
-    assert_eq!(host.log.end(), 2, "with space again all of it is there");
+    assert_eq!(
+        host.log.end(),
+        2,
+        "the batch is recovered once there is space"
+    );
     assert!(host.read_all().is_ok());
 }
 
 #[test]
-fn full_disk_is_told_once_until_a_batch_is_written_again() {
+fn full_disk_is_reported_once_until_a_write_succeeds() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
     let mut at = 0;
-    let mut told = |host: &mut Host, fail| {
+    let mut count_reports = |host: &mut Host, fail| {
         host.fail = fail;
         host.events.clear();
         for _ in 0..3 {
@@ -135,22 +139,23 @@ fn full_disk_is_told_once_until_a_batch_is_written_again() {
             host.run();
             at += 1;
         }
-        let is_it = |event: &&LogEvent| matches!(event, LogEvent::Notice(Event::DiskFull { .. }));
-        host.events.iter().filter(is_it).count()
+        let is_report =
+            |event: &&LogEvent| matches!(event, LogEvent::Notice(Event::DiskFull { .. }));
+        host.events.iter().filter(is_report).count()
     };
     let full = Some((is_write as fn(&FileOp) -> bool, FaultKind::NoSpace));
-    assert_eq!(told(&mut host, full), 1);
-    assert_eq!(told(&mut host, full), 0);
-    assert_eq!(told(&mut host, None), 0);
-    assert_eq!(told(&mut host, full), 1);
+    assert_eq!(count_reports(&mut host, full), 1);
+    assert_eq!(count_reports(&mut host, full), 0);
+    assert_eq!(count_reports(&mut host, None), 0);
+    assert_eq!(count_reports(&mut host, full), 1);
 }
 
 #[test]
 fn full_disk_undoes_the_append_and_the_log_stays_usable() {
-    for rule in [is_write as fn(&FileOp) -> bool, is_growth] {
+    for predicate in [is_write as fn(&FileOp) -> bool, needs_space] {
         for seed in 0..4 {
             for from in 0..20 {
-                let mut host = full_disk(seed * 77, from, rule);
+                let mut host = full_disk(seed * 77, from, predicate);
                 let failed = host.events.iter().filter_map(|event| match event {
                     LogEvent::AppendFailed { from, fault } => {
                         assert_eq!(fault.kind, FaultKind::NoSpace);
@@ -197,16 +202,16 @@ fn device_error_takes_the_log_offline_and_names_the_file() {
     host.append(&batch(1)).unwrap();
     host.run();
     assert!(host.log.is_offline());
-    let named = host.events.iter().any(|event| {
+    let is_reported = host.events.iter().any(|event| {
         matches!(event, LogEvent::Offline { file, at: Some(_), reason: OfflineReason::Fault(_) }
             if file.name() == "00000000000000000000.log")
     });
-    assert!(named, "{:?}", host.events);
+    assert!(is_reported, "{:?}", host.events);
     assert_eq!(host.append(&batch(2)), Err(AppendError::Offline));
 }
 
 #[test]
-fn failed_sync_of_the_log_itself_is_told() {
+fn failed_fsync_is_reported() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -222,7 +227,7 @@ fn failed_sync_of_the_log_itself_is_told() {
 }
 
 #[test]
-fn full_disk_at_open_of_an_old_log_still_lets_it_be_read() {
+fn existing_log_opens_and_serves_reads_on_a_full_disk() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -232,15 +237,11 @@ fn full_disk_at_open_of_an_old_log_still_lets_it_be_read() {
     host.run();
     let (disk, hint) = host.stop();
     let mut host = Host::on(disk, small_config(), hint);
-    host.fail = Some((is_growth_of_new, FaultKind::NoSpace));
+    host.fail = Some((is_write, FaultKind::NoSpace));
     host.open();
     host.run();
     assert!(host.log.is_open(), "{:?}", host.events);
     assert!(host.read_all().is_ok());
-}
-
-fn is_growth_of_new(op: &FileOp) -> bool {
-    matches!(op, FileOp::Write { .. })
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! A host for one log: performs its operations, in any order the contract allows, and remembers what it said.
+//! A test host for one log: performs its file operations in any order that the storage contract allows, and records its
+//! events.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -24,7 +25,7 @@ use super::disk::{Disk, Draw, Keep};
 
 pub(super) const TOPIC_ID: Uuid = Uuid([7; 16]);
 
-/// Which operation fails, and how.
+/// Selects the operations that fail.
 pub(super) type FailRule = fn(&FileOp) -> bool;
 
 pub(super) struct Host {
@@ -36,8 +37,8 @@ pub(super) struct Host {
     pub(super) planted: PlantedSet,
     /// Operations submitted and not performed, with the tick of their submission.
     waiting: Vec<(u64, StorageOp)>,
-    mark: Option<(FlushMark, u64)>,
-    /// Draws the order of operations; in order without it.
+    pending_flush: Option<(FlushMark, u64)>,
+    /// Randomizes the order of operations; FIFO if `None`.
     pub(super) order: Option<Draw>,
     /// How many operations may still be performed.
     pub(super) budget: u64,
@@ -74,7 +75,7 @@ pub(super) fn fresh() -> OpenHint {
     }
 }
 
-/// Makes a batch of records with these timestamps; the values are drawn from `seed`.
+/// Builds a batch of records with these timestamps. The values contain `seed`.
 pub(super) fn batch_of(timestamps: &[i64], seed: i64, codec: CompressionType) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::of(codec));
     for (at, timestamp) in timestamps.iter().enumerate() {
@@ -112,7 +113,7 @@ impl Host {
             },
             planted: PlantedSet::NONE,
             waiting: Vec::new(),
-            mark: None,
+            pending_flush: None,
             order: None,
             budget: u64::MAX,
             performed: 0,
@@ -123,7 +124,7 @@ impl Host {
         }
     }
 
-    /// Opens a log on this disk and runs to the end of it.
+    /// Opens a log on this disk and completes its recovery.
     pub(super) fn opened(disk: Disk, config: LogConfig, hint: OpenHint) -> Self {
         let mut host = Self::on(disk, config, hint);
         host.open();
@@ -150,7 +151,7 @@ impl Host {
         self.with(|log, cx| log.open(cx));
     }
 
-    /// Performs operations until none is left or the budget is used up; false in the second case.
+    /// Performs all pending operations; returns false if the budget is exhausted first.
     pub(super) fn run(&mut self) -> bool {
         while !self.waiting.is_empty() {
             if self.budget == 0 {
@@ -161,7 +162,7 @@ impl Host {
         true
     }
 
-    /// Performs one operation: with an order, any whose file has no older one waiting.
+    /// Performs one operation. Operations on the same file stay in order.
     pub(super) fn step(&mut self) {
         let at = self.pick();
         let (submitted, op) = self.waiting.remove(at);
@@ -172,13 +173,13 @@ impl Host {
             self.read_bytes += u64::from(len);
         }
         let result = match self.fail {
-            Some((rule, kind)) if rule(&op.op) => Err(StorageFault::new(kind)),
+            Some((predicate, kind)) if predicate(&op.op) => Err(StorageFault::new(kind)),
             _ => self.disk.perform(&op.op, submitted),
         };
-        if let Some((mark, seq)) = self.mark
+        if let Some((mark, seq)) = self.pending_flush
             && seq == op.id.seq
         {
-            self.mark = None;
+            self.pending_flush = None;
             match result {
                 Ok(_) => self.with(|log, cx| log.flush_done(cx, mark)),
                 Err(fault) => self.with(|log, cx| log.fail(cx, fault)),
@@ -213,7 +214,7 @@ impl Host {
 
     /// Submits a flush, if one is needed and none is in flight.
     pub(super) fn flush(&mut self) {
-        if self.mark.is_some() {
+        if self.pending_flush.is_some() {
             return;
         }
         let mut set = FlushSet::default();
@@ -221,11 +222,11 @@ impl Host {
             return;
         };
         let id = self.queue.submit(Owner(99), set.into_op());
-        self.mark = Some((mark, id.seq));
+        self.pending_flush = Some((mark, id.seq));
         self.with(|_, _| {});
     }
 
-    /// Flushes until nothing is left to flush; false when the budget is used up.
+    /// Flushes until the log is durable; returns false if the budget is exhausted first.
     pub(super) fn flush_all(&mut self) -> bool {
         for _ in 0..1000 {
             if !self.run() {
@@ -236,7 +237,7 @@ impl Host {
             }
             self.flush();
         }
-        panic!("flushing does not end");
+        panic!("flushing does not terminate");
     }
 
     pub(super) fn read(&mut self, request: ReadRequest) -> Result<FetchSlice, ReadError> {
@@ -249,7 +250,7 @@ impl Host {
                     LogEvent::ReadDone { id, result } if *id == request.id => Some(result.clone()),
                     _ => None,
                 });
-                done.expect("a pending read ends")
+                done.expect("a pending read completes")
             }
         }
     }
@@ -280,17 +281,14 @@ impl Host {
         bytes
     }
 
-    /// Reads everything from the start to the end.
+    /// Reads from the log start offset to the log end offset.
     pub(super) fn read_all(&mut self) -> Result<Vec<u8>, ReadError> {
         let mut all = Vec::new();
         let mut offset = self.log.start();
         while offset < self.log.end() {
             let request = self.request(offset);
             let slice = self.read(request)?;
-            assert!(
-                slice.next_offset > offset,
-                "a reader must get on at {offset}"
-            );
+            assert!(slice.next_offset > offset, "no progress at {offset}");
             all.extend(self.bytes(&slice));
             offset = slice.next_offset;
         }
@@ -312,16 +310,19 @@ impl Host {
                     LogEvent::LookupDone { id: done, result } if *done == id => Some(*result),
                     _ => None,
                 });
-                done.expect("a pending look-up ends")
+                done.expect("a pending lookup completes")
             }
         }
     }
 
-    /// Closes in good order and hands the disk over, with the hint of a clean shutdown.
+    /// Shuts down cleanly, and returns the disk and the hint for reopening.
     pub(super) fn stop(mut self) -> (Disk, OpenHint) {
         self.with(|log, cx| log.close(cx));
         assert!(self.flush_all());
-        assert!(self.events.contains(&LogEvent::Closed), "a close ends");
+        assert!(
+            self.events.contains(&LogEvent::Closed),
+            "the close completes"
+        );
         let hint = OpenHint {
             log_start: self.log.start(),
             recovery_point: self.log.recovery_point(),

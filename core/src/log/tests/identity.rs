@@ -1,4 +1,4 @@
-//! Whose folder it is: a log opens in its own topic's folder, and leaves any other as it is.
+//! A log opens only a directory of its own topic id, and never modifies another.
 
 use crate::{
     event::OfflineReason,
@@ -14,7 +14,7 @@ use super::{
 
 const OTHER: Uuid = Uuid([9; 16]);
 
-/// A folder with thirteen batches, stopped in good order, and what checkpoints say under its name.
+/// Returns the disk and checkpoints of a cleanly stopped log with thirteen batches.
 fn stopped() -> (Disk, OpenHint) {
     let mut host = Host::opened(Disk::new(), small_config(), fresh());
     for at in 0..13 {
@@ -24,8 +24,9 @@ fn stopped() -> (Disk, OpenHint) {
     host.stop()
 }
 
-/// What a broker knows that finds the folder at its start: marks go by name, but for the synced one.
-fn found(hint: OpenHint, topic_id: Uuid, synced: i64) -> OpenHint {
+/// Returns the hint for an existing directory at startup. Checkpoints are keyed by name, the flushed offset by topic
+/// id.
+fn at_startup(hint: OpenHint, topic_id: Uuid, synced: i64) -> OpenHint {
     OpenHint {
         fresh: Some(topic_id),
         shared_name: true,
@@ -42,12 +43,12 @@ fn foreign(host: &Host) -> Option<(Option<Uuid>, bool)> {
 }
 
 #[test]
-fn folder_of_another_topic_is_left_as_it_is() {
+fn directory_of_another_topic_is_not_modified() {
     let (disk, hint) = stopped();
     for clean in [true, false] {
         let hint = OpenHint {
             clean,
-            ..found(hint, OTHER, 0)
+            ..at_startup(hint, OTHER, 0)
         };
         let host = Host::opened(disk.clone(), small_config(), hint);
         assert_eq!(foreign(&host), Some((Some(TOPIC_ID), false)));
@@ -58,9 +59,9 @@ fn folder_of_another_topic_is_left_as_it_is() {
 }
 
 #[test]
-fn topic_that_is_known_to_be_synced_here_finds_its_id_damaged_and_not_another_topic() {
+fn mismatched_topic_id_with_a_flushed_offset_is_corruption() {
     let (disk, hint) = stopped();
-    let host = Host::opened(disk, small_config(), found(hint, OTHER, 26));
+    let host = Host::opened(disk, small_config(), at_startup(hint, OTHER, 26));
     assert_eq!(foreign(&host), None);
     let offline = host.events.iter().any(|event| {
         matches!(event, LogEvent::Offline { file, reason: OfflineReason::Damaged, .. }
@@ -70,16 +71,16 @@ fn topic_that_is_known_to_be_synced_here_finds_its_id_damaged_and_not_another_to
 }
 
 #[test]
-fn folder_without_an_id_is_taken_only_by_a_topic_that_is_known_to_be_synced_here() {
+fn directory_without_a_topic_id_is_adopted_only_with_a_flushed_offset() {
     let (whole_disk, hint) = stopped();
     let path = dir().join("partition.metadata");
     let whole = whole_disk.files(&dir())["partition.metadata"].clone();
-    for left in [None, Some(Vec::new()), Some(whole[..20].to_vec())] {
+    for content in [None, Some(Vec::new()), Some(whole[..20].to_vec())] {
         let mut disk = whole_disk.clone();
-        disk.damage(&path, left);
-        let host = Host::opened(disk.clone(), small_config(), found(hint, TOPIC_ID, 0));
+        disk.damage(&path, content);
+        let host = Host::opened(disk.clone(), small_config(), at_startup(hint, TOPIC_ID, 0));
         assert_eq!(foreign(&host), Some((None, false)));
-        let host = Host::opened(disk.clone(), small_config(), found(hint, TOPIC_ID, 26));
+        let host = Host::opened(disk.clone(), small_config(), at_startup(hint, TOPIC_ID, 26));
         assert!(host.log.is_open(), "{:?}", host.events);
         assert_eq!(host.log.end(), 26);
         assert_eq!(host.files()["partition.metadata"], whole);
@@ -87,7 +88,7 @@ fn folder_without_an_id_is_taken_only_by_a_topic_that_is_known_to_be_synced_here
 }
 
 #[test]
-fn no_record_is_written_before_its_topic_s_id() {
+fn no_record_is_written_before_the_topic_id() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     while !host.log.is_open() {
@@ -98,17 +99,17 @@ fn no_record_is_written_before_its_topic_s_id() {
 }
 
 #[test]
-fn id_that_outlived_a_kill_is_synced_with_the_next_record() {
+fn topic_id_that_survived_a_kill_is_fsynced_with_the_next_record() {
     let mut host = Host::opened(Disk::new(), small_config(), fresh());
     assert!(!host.log.is_named());
     host.disk.crash(Keep::All);
-    let mut host = Host::opened(host.disk, small_config(), found(fresh(), TOPIC_ID, 0));
+    let mut host = Host::opened(host.disk, small_config(), at_startup(fresh(), TOPIC_ID, 0));
     assert!(host.log.is_open() && !host.log.is_named());
     host.append(&batch(0)).unwrap();
     host.flush_all();
     assert!(host.log.is_named());
     host.disk.crash(Keep::None);
-    let host = Host::opened(host.disk, small_config(), found(fresh(), TOPIC_ID, 0));
+    let host = Host::opened(host.disk, small_config(), at_startup(fresh(), TOPIC_ID, 0));
     assert_eq!((foreign(&host), host.log.end()), (None, 2));
 }
 
@@ -138,7 +139,7 @@ fn unsynced_log_without_its_first_segment_is_empty_unless_that_was_deleted() {
                 Some(b"0\n1\n0 2\n".to_vec()),
             );
         }
-        let host = Host::opened(disk, small_config(), found(fresh(), TOPIC_ID, 0));
+        let host = Host::opened(disk, small_config(), at_startup(fresh(), TOPIC_ID, 0));
         assert!(host.log.is_open());
         assert_eq!(host.log.end(), if is_deleted { 26 } else { 0 });
         assert_ne!(
@@ -149,10 +150,10 @@ fn unsynced_log_without_its_first_segment_is_empty_unless_that_was_deleted() {
 }
 
 #[test]
-fn id_that_is_not_known_to_be_durable_is_written_again() {
+fn topic_id_that_may_not_be_durable_is_rewritten() {
     let mut disk = Host::opened(Disk::new(), small_config(), fresh()).disk;
     disk.crash(Keep::All);
-    let mut host = Host::new(small_config(), found(fresh(), TOPIC_ID, 0));
+    let mut host = Host::new(small_config(), at_startup(fresh(), TOPIC_ID, 0));
     host.disk = disk;
     host.fail = Some((|op| matches!(op, FileOp::Write { .. }), FaultKind::Io));
     host.open();

@@ -1,4 +1,4 @@
-//! The files are what Kafka's dump tool expects: each index entry names a batch that is there.
+//! The files match what Kafka's dump tool expects: each index entry points to a batch.
 
 use std::collections::BTreeMap;
 
@@ -14,65 +14,65 @@ use crate::{
 
 use super::host::{Host, batch, batch_of, fresh, small_config};
 
-/// Walks a `.log` file: position to facts.
-fn walk(bytes: &[u8]) -> BTreeMap<u32, BatchFacts> {
+/// Returns the batch headers of a `.log` file by position.
+fn parse_batches(bytes: &[u8]) -> BTreeMap<u32, BatchFacts> {
     let mut batches = BTreeMap::new();
     let mut at = 0;
     while at < bytes.len() {
-        let facts = BatchFacts::read(&bytes[at..]).expect("a batch");
-        let size = usize::try_from(facts.size).unwrap();
+        let header = BatchFacts::read(&bytes[at..]).expect("a batch");
+        let size = usize::try_from(header.size).unwrap();
         assert!(crc_fits(&bytes[at..at + size]));
-        batches.insert(u32::try_from(at).unwrap(), facts);
+        batches.insert(u32::try_from(at).unwrap(), header);
         at += size;
     }
     batches
 }
 
-/// Checks every index of a folder as `--verify-index-only` does.
-pub(super) fn check_layout(host: &Host, what: &str) {
+/// Checks every index of the partition, like `kafka-dump-log.sh --verify-index-only`.
+pub(super) fn check_layout(host: &Host, context: &str) {
     let files = host.files();
     for (name, bytes) in &files {
         let Some((base, ".log")) = parse_name(name) else {
             continue;
         };
-        let batches = walk(bytes);
+        let batches = parse_batches(bytes);
         let stem = name.trim_end_matches(".log");
         let index = files
             .get(&format!("{stem}.index"))
             .cloned()
             .unwrap_or_default();
         let mut last = None;
-        assert_eq!(index.len() % 8, 0, "{what} {name}");
+        assert_eq!(index.len() % 8, 0, "{context} {name}");
         for chunk in index.chunks(8) {
             let entry = OffsetEntry::decode(chunk).unwrap();
             let batch = batches
                 .get(&entry.position)
-                .unwrap_or_else(|| panic!("{what}: {name} has no batch at {entry:?}"));
-            assert_eq!(batch.last, entry.offset(base), "{what} {name}");
-            assert!(last < Some(entry.relative), "{what} {name}");
+                .unwrap_or_else(|| panic!("{context}: {name} has no batch at {entry:?}"));
+            assert_eq!(batch.last, entry.offset(base), "{context} {name}");
+            assert!(last < Some(entry.relative), "{context} {name}");
             last = Some(entry.relative);
         }
         let times = files
             .get(&format!("{stem}.timeindex"))
             .cloned()
             .unwrap_or_default();
-        assert_eq!(times.len() % 12, 0, "{what} {name}");
+        assert_eq!(times.len() % 12, 0, "{context} {name}");
         let mut last = None;
         for chunk in times.chunks(12) {
             let entry = TimeEntry::decode(chunk).unwrap();
             let batch = batches
                 .values()
                 .find(|batch| batch.last == entry.offset(base))
-                .unwrap_or_else(|| panic!("{what}: {name} has no batch of {entry:?}"));
-            assert_eq!(batch.max_timestamp, entry.timestamp, "{what} {name}");
-            assert!(last < Some(entry.timestamp), "{what} {name}");
+                .unwrap_or_else(|| panic!("{context}: {name} has no batch of {entry:?}"));
+            assert_eq!(batch.max_timestamp, entry.timestamp, "{context} {name}");
+            assert!(last < Some(entry.timestamp), "{context} {name}");
             last = Some(entry.timestamp);
         }
     }
 }
 
 #[test]
-fn every_index_entry_names_a_batch() {
+fn every_index_entry_points_to_a_batch() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -109,7 +109,10 @@ fn sealed_segment_ends_with_its_largest_timestamp() {
         let Some((_, ".log")) = parse_name(name) else {
             continue;
         };
-        let largest = walk(bytes).values().map(|batch| batch.max_timestamp).max();
+        let largest = parse_batches(bytes)
+            .values()
+            .map(|batch| batch.max_timestamp)
+            .max();
         let times = &files[&name.replace(".log", ".timeindex")];
         let last = TimeEntry::decode(&times[times.len() - 12..]).unwrap();
         assert_eq!(Some(last.timestamp), largest, "{name}");

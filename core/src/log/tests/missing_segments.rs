@@ -46,7 +46,7 @@ fn is_missing(host: &Host) -> bool {
 }
 
 #[test]
-fn any_missing_segment_of_a_compacted_log_is_noticed_by_a_reader_and_by_the_cleaner() {
+fn missing_segment_of_a_compacted_log_is_detected_by_reads_and_by_the_cleaner() {
     let (disk, clean_hint, bases) = stop(half_cleaned());
     assert!(bases.len() > 3, "{bases:?}");
     let crashed = OpenHint {
@@ -98,7 +98,7 @@ fn starting_at_five() -> Host {
 }
 
 #[test]
-fn lost_first_segment_is_not_taken_for_a_deletion_at_any_log_start() {
+fn lost_first_segment_is_not_mistaken_for_a_deletion_at_any_log_start() {
     let (disk, hint, bases) = stop(starting_at_five());
     let disk = without(&disk, bases[0]);
     assert!(is_missing(&Host::opened(

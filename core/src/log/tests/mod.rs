@@ -1,4 +1,4 @@
-//! The log against a disk that forgets, fails, lies about order, and is damaged.
+//! Tests of the log on a disk that loses unsynced writes, fails, reorders operations and corrupts files.
 
 mod basics;
 mod compaction;

@@ -16,7 +16,8 @@ use crate::{
 /// The offsets and sequences of each producer's last five batches, newest first.
 type Windows = BTreeMap<i64, Vec<(Offset, i32)>>;
 
-/// Every batch has one record. Sequences are never reused, so state from a truncated history cannot pass for the right one.
+/// Every batch has one record. Sequences are never reused, so stale state from before a truncation cannot match by
+/// chance.
 #[derive(Default)]
 struct Model {
     batches: BTreeMap<Offset, (i64, i32)>,
@@ -35,8 +36,8 @@ impl Model {
         }
     }
 
-    fn check(&self, host: &Host, what: &str) {
-        assert!(host.log.is_open(), "{what}: {:?}", host.events);
+    fn check(&self, host: &Host, context: &str) {
+        assert!(host.log.is_open(), "{context}: {:?}", host.events);
         let mut expected = Windows::new();
         for (offset, (producer, sequence)) in self.batches.range(..host.log.end()) {
             let window = expected.entry(*producer).or_default();
@@ -56,7 +57,7 @@ impl Model {
         assert_eq!(
             actual.collect::<Windows>(),
             expected,
-            "{what}: {:?}",
+            "{context}: {:?}",
             host.files().keys()
         );
     }
@@ -74,7 +75,7 @@ fn snapshots(host: &Host) -> Vec<String> {
 }
 
 /// Appends, rolls, truncates, deletes and closes until the host's budget runs out.
-fn work(host: &mut Host, model: &mut Model, hint: &mut OpenHint) -> Option<()> {
+fn run_workload(host: &mut Host, model: &mut Model, hint: &mut OpenHint) -> Option<()> {
     let flush = |host: &mut Host, hint: &mut OpenHint| {
         host.flush();
         let is_alive = host.flush_all();
@@ -110,7 +111,7 @@ fn state_matches_the_log_after_a_crash_at_every_operation() {
             host.order = (seed > 0).then_some(Draw(seed * 7919));
             host.budget = budget;
             let mut hint = fresh();
-            let is_over = work(&mut host, &mut model, &mut hint).is_some();
+            let is_complete = run_workload(&mut host, &mut model, &mut hint).is_some();
             for keep in [Keep::All, Keep::None, Keep::Some(budget * 77 + seed + 1)] {
                 let mut disk = host.disk.clone();
                 disk.crash(keep);
@@ -119,7 +120,7 @@ fn state_matches_the_log_after_a_crash_at_every_operation() {
                     &format!("seed {seed} budget {budget} {keep:?}"),
                 );
             }
-            if is_over {
+            if is_complete {
                 assert!(budget > 100 && host.events.contains(&LogEvent::Closed));
                 break;
             }
@@ -130,21 +131,21 @@ fn state_matches_the_log_after_a_crash_at_every_operation() {
 #[test]
 fn state_matches_the_log_in_random_histories() {
     for seed in 1..150 {
-        let mut draw = Draw(seed * 104_729);
+        let mut rng = Draw(seed * 104_729);
         let (mut host, mut model) = open(small_config());
         for step in 0..30 {
-            host.order = Some(Draw(draw.next()));
+            host.order = Some(Draw(rng.next()));
             model.append(
                 &mut host,
-                i64::try_from(draw.below(5)).unwrap() - 1,
-                draw.below(14),
+                i64::try_from(rng.below(5)).unwrap() - 1,
+                rng.below(14),
             );
-            host.budget = draw.below(40);
+            host.budget = rng.below(40);
             host.run();
             host.budget = u64::MAX;
-            match draw.below(6) {
+            match rng.below(6) {
                 0 => {
-                    let to = (host.log.end() - i64::try_from(draw.below(20)).unwrap()).max(0);
+                    let to = (host.log.end() - i64::try_from(rng.below(20)).unwrap()).max(0);
                     host.with(|log, cx| log.truncate_to(cx, to));
                 }
                 1 => {
@@ -154,7 +155,7 @@ fn state_matches_the_log_in_random_histories() {
                     host.disk.crash(if step % 2 == 0 {
                         Keep::All
                     } else {
-                        Keep::Some(draw.next())
+                        Keep::Some(rng.next())
                     });
                     host = Host::opened(host.disk, small_config(), fresh());
                 }
@@ -260,7 +261,7 @@ fn snapshots_do_not_accumulate() {
 }
 
 #[test]
-fn full_truncation_forgets_producers_for_good() {
+fn full_truncation_clears_producer_state_durably() {
     for steps in 0..70 {
         let (mut host, mut model) = open(small_config());
         model.append(&mut host, 1, 12);

@@ -1,4 +1,4 @@
-//! The scrub finds every change of a segment, and mistakes none of the log's own work for one.
+//! The scrubber detects any corruption of a segment, and never reports the log's own changes.
 
 use super::{
     compaction::{DAY_MS, clean, compacted, fill, half_cleaned, wait},

@@ -1,4 +1,4 @@
-//! What a log costs when it is large: on a disk that holds gigabytes because it makes them up when they are read.
+//! The I/O cost of a large log, on a disk that generates its content on demand.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,8 +26,8 @@ const SEGMENT_BYTES: u64 = 8 << 20;
 const BATCHES_PER_SEGMENT: u64 = SEGMENT_BYTES / BATCH_BYTES;
 const TIMESTAMP: i64 = 1_700_000_000_000;
 
-/// A folder of sealed segments and a last one that is partly full. Each batch holds one record.
-struct Vast {
+/// A partition directory with full rolled segments and a partly full active segment. Each batch has one record.
+struct SyntheticDisk {
     batches: u64,
     template: Vec<u8>,
     open: BTreeMap<FileId, String>,
@@ -35,14 +35,14 @@ struct Vast {
     bytes: u64,
 }
 
-/// What something cost.
+/// The I/O that an operation performed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cost {
     reads: u64,
     bytes: u64,
 }
 
-impl Vast {
+impl SyntheticDisk {
     fn new(batches: u64) -> Self {
         let (open, reads, bytes) = (BTreeMap::new(), 0, 0);
         let template = template();
@@ -62,9 +62,9 @@ impl Vast {
         ];
         for segment in 0..self.batches.div_ceil(BATCHES_PER_SEGMENT) {
             let base = segment * BATCHES_PER_SEGMENT;
-            let held = (self.batches - base).min(BATCHES_PER_SEGMENT);
-            names.push((format!("{base:020}.log"), held * BATCH_BYTES));
-            names.push((format!("{base:020}.index"), (held - 1) * 8));
+            let count = (self.batches - base).min(BATCHES_PER_SEGMENT);
+            names.push((format!("{base:020}.log"), count * BATCH_BYTES));
+            names.push((format!("{base:020}.index"), (count - 1) * 8));
             names.push((format!("{base:020}.timeindex"), 12));
         }
         names
@@ -77,10 +77,10 @@ impl Vast {
         let Ok(base) = digits.parse::<u64>() else {
             return b"version: 0\ntopic_id: BwcHBwcHBwcHBwcHBwcHBw".to_vec();
         };
-        let all = |each: u64, make: &dyn Fn(u64) -> Vec<u8>| {
-            let (first, last) = (at / each, (at + len).div_ceil(each));
+        let all = |entry_bytes: u64, make: &dyn Fn(u64) -> Vec<u8>| {
+            let (first, last) = (at / entry_bytes, (at + len).div_ceil(entry_bytes));
             let whole: Vec<u8> = (first..last).flat_map(make).collect();
-            let skip = usize::try_from(at - first * each).unwrap();
+            let skip = usize::try_from(at - first * entry_bytes).unwrap();
             whole[skip..skip + usize::try_from(len).unwrap()].to_vec()
         };
         match kind {
@@ -128,9 +128,9 @@ impl Vast {
     }
 }
 
-/// A batch with one record that is exactly as long as all others; what differs between them lies outside its checksum.
+/// Builds a one-record batch of exactly `BATCH_BYTES`. Copies differ only in the base offset, which the CRC excludes.
 fn template() -> Vec<u8> {
-    let made = |value_bytes: usize| {
+    let build = |value_bytes: usize| {
         let value = vec![b'v'; value_bytes];
         let mut builder = BatchBuilder::new(Compression::None);
         let record = NewRecord {
@@ -143,8 +143,8 @@ fn template() -> Vec<u8> {
         builder.build().unwrap().to_vec()
     };
     let wanted = usize::try_from(BATCH_BYTES).unwrap();
-    let around = made(wanted - 200).len() - (wanted - 200);
-    let mut batch = made(wanted - around);
+    let overhead = build(wanted - 200).len() - (wanted - 200);
+    let mut batch = build(wanted - overhead);
     assert_eq!(batch.len(), wanted);
     batch[12..16].copy_from_slice(&1_i32.to_be_bytes());
     batch
@@ -152,13 +152,13 @@ fn template() -> Vec<u8> {
 
 struct Reader {
     log: Log,
-    disk: Vast,
+    disk: SyntheticDisk,
     queue: StorageQueue,
     events: Vec<LogEvent>,
 }
 
 impl Reader {
-    /// Opens the log as after a clean stop.
+    /// Opens the log as after a clean shutdown.
     fn open(batches: u64) -> Self {
         let config = LogConfig {
             segment_bytes: u32::try_from(SEGMENT_BYTES).unwrap(),
@@ -172,7 +172,7 @@ impl Reader {
         let log = Log::new(partition(), dir(), Owner(1), Arc::new(config), hint);
         let mut reader = Self {
             log,
-            disk: Vast::new(batches),
+            disk: SyntheticDisk::new(batches),
             queue: StorageQueue::default(),
             events: Vec::new(),
         };
@@ -220,7 +220,7 @@ impl Reader {
         }
     }
 
-    /// Fetches where `offset` lies and says what was read for it, what the node sends from the file included.
+    /// Fetches at `offset` and returns the I/O cost, including the file ranges that the node would send.
     fn cost_of_fetch(&mut self, offset: Offset) -> Cost {
         let before = self.cost();
         let slice = self.fetch(offset);
@@ -245,7 +245,7 @@ impl Reader {
     }
 }
 
-/// Ten megabytes and ten gigabytes; the last segments are filled equally far.
+/// 10 MB and 10 GB, with active segments of equal size.
 const SIZES: [u64; 2] = [BATCHES_PER_SEGMENT + 128, 1_280 * BATCHES_PER_SEGMENT + 128];
 
 #[test]
@@ -254,9 +254,9 @@ fn bytes_read_per_fetch_do_not_grow_with_the_log() {
         let mut reader = Reader::open(batches);
         let end = Offset::try_from(batches).unwrap();
         let sealed = Offset::try_from(BATCHES_PER_SEGMENT).unwrap();
-        let somewhere = (end / sealed / 2) * sealed + sealed / 3;
-        // The last record, an offset that nobody has read near, and where that reader goes on, twice.
-        [end - 1, somewhere, somewhere + 8, somewhere + 16, somewhere]
+        let middle = (end / sealed / 2) * sealed + sealed / 3;
+        // The last record, a cold offset, two sequential fetches after it, and that offset again.
+        [end - 1, middle, middle + 8, middle + 16, middle]
             .map(|offset| reader.cost_of_fetch(offset))
     });
     assert_eq!(costs[0], costs[1]);
@@ -272,7 +272,7 @@ fn bytes_read_by_a_clean_start_do_not_grow_with_the_log() {
 }
 
 #[test]
-fn what_was_checked_once_is_sent_from_the_file_afterwards() {
+fn verified_batches_are_not_read_again() {
     let mut reader = Reader::open(SIZES[0]);
     let is_ranged = |slice: &FetchSlice| matches!(slice.parts[..], [Part::File(_)]);
     let mut verified = |offset| {
@@ -283,7 +283,7 @@ fn what_was_checked_once_is_sent_from_the_file_afterwards() {
             read >= slice.size.try_into().unwrap(),
             "{offset} was not verified"
         );
-        assert!(is_ranged(&slice), "the buffer is not kept");
+        assert!(is_ranged(&slice), "the buffer is not retained");
         slice
     };
     let first = verified(8);
@@ -291,7 +291,7 @@ fn what_was_checked_once_is_sent_from_the_file_afterwards() {
     while offset < 200 {
         offset = verified(offset).next_offset;
     }
-    // Again: what begins where the reader is known to be needs only the next header.
+    // A verified range at a known position needs only the next batch header.
     let again = reader.fetch(first.next_offset);
     assert!(is_ranged(&again));
     assert_eq!(again.next_offset, first.next_offset + 8);

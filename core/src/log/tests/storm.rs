@@ -1,4 +1,4 @@
-//! Many incarnations of one log under drawn work, faults and crashes, against a model that knows what must be there.
+//! Random operations, faults and crashes across many restarts of one log, checked against a reference model.
 
 use std::collections::BTreeSet;
 
@@ -18,13 +18,13 @@ use super::{
     layout::check_layout,
 };
 
-/// What must be there.
+/// The expected state of the log.
 #[derive(Clone, Debug, Default)]
 struct Model {
-    /// Stored bytes of each batch, by base offset, with the offset after it.
+    /// The base offset, next offset and stored bytes of each batch.
     batches: Vec<(Offset, Offset, Vec<u8>)>,
-    /// Every batch that was ever appended: what was not synced may come back after a crash in another mixture.
-    ever: BTreeSet<Vec<u8>>,
+    /// Every batch ever appended. A crash may restore truncated batches if the truncation was not durable.
+    all_appended: BTreeSet<Vec<u8>>,
     start: Offset,
     flushed: Offset,
     checkpoint: Offset,
@@ -47,30 +47,30 @@ impl Model {
     }
 }
 
-fn is_growth(op: &FileOp) -> bool {
+fn needs_space(op: &FileOp) -> bool {
     matches!(op, FileOp::Write { .. } | FileOp::Open { create: true, .. })
 }
 
-struct Storm {
-    draw: Draw,
+struct Harness {
+    rng: Draw,
     host: Host,
     model: Model,
     config: LogConfig,
-    what: String,
+    context: String,
 }
 
-impl Storm {
+impl Harness {
     fn new(seed: u64) -> Self {
-        let mut draw = Draw(seed * 2_654_435_761 + 1);
+        let mut rng = Draw(seed * 2_654_435_761 + 1);
         let config = LogConfig {
-            segment_bytes: [300, 700, 2000][usize::try_from(draw.below(3)).unwrap()],
-            index_interval_bytes: [1, 100, 500][usize::try_from(draw.below(3)).unwrap()],
-            segment_index_bytes: [24, 1 << 20][usize::try_from(draw.below(2)).unwrap()],
+            segment_bytes: [300, 700, 2000][usize::try_from(rng.below(3)).unwrap()],
+            index_interval_bytes: [1, 100, 500][usize::try_from(rng.below(3)).unwrap()],
+            segment_index_bytes: [24, 1 << 20][usize::try_from(rng.below(2)).unwrap()],
             file_delete_delay_ms: 10,
             ..LogConfig::default()
         };
         let mut host = Host::opened(Disk::new(), config.clone(), fresh());
-        host.order = Some(Draw(draw.next() | 1));
+        host.order = Some(Draw(rng.next() | 1));
         Self {
             host,
             model: Model {
@@ -78,18 +78,18 @@ impl Storm {
                 ..Model::default()
             },
             config,
-            draw,
-            what: format!("seed {seed}"),
+            rng,
+            context: format!("seed {seed}"),
         }
     }
 
-    /// Takes over what the log said since the last time.
-    fn settle(&mut self) {
+    /// Applies the log's new events to the model, and checks the offsets.
+    fn apply_events(&mut self) {
         for event in std::mem::take(&mut self.host.events) {
             match event {
                 LogEvent::AppendFailed { from, .. } => self.model.truncate(from),
                 LogEvent::Offline { file, at, reason } => {
-                    panic!("{}: offline at {file} {at:?}: {reason}", self.what)
+                    panic!("{}: offline at {file} {at:?}: {reason}", self.context)
                 }
                 LogEvent::StartMoved { start, .. } => self.model.start = start,
                 _ => {}
@@ -106,18 +106,22 @@ impl Storm {
                 self.host.log.end(),
                 end.max(self.host.log.start()),
                 "{}",
-                self.what
+                self.context
             );
             let log = &self.host.log;
             assert!(log.flushed_end() <= log.written_end() && log.written_end() <= log.end());
-            assert!(log.recovery_point() <= log.flushed_end(), "{}", self.what);
+            assert!(
+                log.recovery_point() <= log.flushed_end(),
+                "{}",
+                self.context
+            );
         }
     }
 
     fn append(&mut self) {
-        let at = self.draw.next() & 0xffff;
-        let timestamps: Vec<i64> = (0..=self.draw.below(3))
-            .map(|_| i64::try_from(self.draw.below(400)).unwrap())
+        let at = self.rng.next() & 0xffff;
+        let timestamps: Vec<i64> = (0..=self.rng.below(3))
+            .map(|_| i64::try_from(self.rng.below(400)).unwrap())
             .collect();
         let bytes = batch_of(
             &timestamps,
@@ -132,25 +136,25 @@ impl Storm {
                 stored[..8].copy_from_slice(&appended.base_offset.to_be_bytes());
                 stored[12..16].copy_from_slice(&epoch.0.to_be_bytes());
                 let next = appended.last_offset + 1;
-                self.model.ever.insert(stored.clone());
+                self.model.all_appended.insert(stored.clone());
                 self.model
                     .batches
                     .push((appended.base_offset, next, stored));
             }
-            Err(error) => assert_eq!(error, AppendError::NotOpen, "{}", self.what),
+            Err(error) => assert_eq!(error, AppendError::NotOpen, "{}", self.context),
         }
     }
 
     fn some_steps(&mut self) {
-        self.host.budget = self.draw.below(12);
+        self.host.budget = self.rng.below(12);
         self.host.run();
         self.host.budget = u64::MAX;
-        self.settle();
+        self.apply_events();
     }
 
     fn run(&mut self) {
         self.host.run();
-        self.settle();
+        self.apply_events();
     }
 
     fn read(&mut self) {
@@ -160,20 +164,20 @@ impl Storm {
             return;
         }
         let span = u64::try_from(end - start).unwrap();
-        let offset = start + i64::try_from(self.draw.below(span)).unwrap();
+        let offset = start + i64::try_from(self.rng.below(span)).unwrap();
         let request = ReadRequest {
-            max_bytes: u32::try_from(self.draw.below(900)).unwrap(),
+            max_bytes: u32::try_from(self.rng.below(900)).unwrap(),
             ..self.host.request(offset)
         };
         let slice = self.host.read(request).unwrap();
         let bytes = self.host.bytes(&slice);
         assert!(slice.base_offset <= offset && slice.next_offset > offset);
         let expected = self.model.bytes(slice.base_offset, slice.next_offset);
-        assert_eq!(bytes, expected, "{}", self.what);
-        let time = i64::try_from(self.draw.below(400)).unwrap();
+        assert_eq!(bytes, expected, "{}", self.context);
+        let time = i64::try_from(self.rng.below(400)).unwrap();
         let found = self.host.lookup(LookupTarget::Timestamp(time)).unwrap();
         assert!(found.is_none_or(|found| found.timestamp >= time && found.offset >= start));
-        self.settle();
+        self.apply_events();
     }
 
     fn truncate(&mut self) {
@@ -184,7 +188,7 @@ impl Storm {
         }
         let bases: Vec<Offset> = self.model.batches.iter().map(|batch| batch.0).collect();
         let max = u64::try_from(bases.len()).unwrap();
-        let offset = bases[usize::try_from(self.draw.below(max)).unwrap()];
+        let offset = bases[usize::try_from(self.rng.below(max)).unwrap()];
         if offset < start {
             return;
         }
@@ -193,14 +197,14 @@ impl Storm {
         self.host.with(|log, cx| log.truncate_to(cx, offset));
         self.model.truncate(offset);
         self.some_steps();
-        if self.draw.below(2) == 0 {
+        if self.rng.below(2) == 0 {
             self.run();
         }
     }
 
     fn full_disk(&mut self) {
-        self.host.fail = Some((is_growth, FaultKind::NoSpace));
-        for _ in 0..self.draw.below(4) {
+        self.host.fail = Some((needs_space, FaultKind::NoSpace));
+        for _ in 0..self.rng.below(4) {
             self.append();
         }
         self.some_steps();
@@ -219,8 +223,8 @@ impl Storm {
         }
     }
 
-    fn act(&mut self) {
-        match self.draw.below(24) {
+    fn random_step(&mut self) {
+        match self.rng.below(24) {
             0..=8 => self.append(),
             9..=11 => self.some_steps(),
             12..=14 => self.host.flush(),
@@ -229,11 +233,11 @@ impl Storm {
             17 => self.full_disk(),
             18 => {
                 self.run();
-                let to = self.host.log.start() + i64::try_from(self.draw.below(8)).unwrap();
+                let to = self.host.log.start() + i64::try_from(self.rng.below(8)).unwrap();
                 let to = to.min(self.host.log.flushed_end());
                 self.host
                     .with(|log, cx| log.delete_before(cx, to, StartReason::DeleteRecords));
-                self.settle();
+                self.apply_events();
             }
             19 => {
                 self.model.epoch += 1;
@@ -245,10 +249,10 @@ impl Storm {
                 self.host.now.instant = self.host.now.instant.plus_millis(6);
                 self.host.with(|log, cx| log.on_timeout(cx));
             }
-            22 if self.draw.below(3) == 0 => self.reopen_cleanly(),
+            22 if self.rng.below(3) == 0 => self.reopen_cleanly(),
             _ => self.crash(),
         }
-        self.settle();
+        self.apply_events();
     }
 
     fn reopen_cleanly(&mut self) {
@@ -264,14 +268,14 @@ impl Storm {
     }
 
     fn crash(&mut self) {
-        if self.draw.below(3) > 0 {
+        if self.rng.below(3) > 0 {
             return;
         }
-        self.settle();
-        let keep = match self.draw.below(4) {
+        self.apply_events();
+        let keep = match self.rng.below(4) {
             0 => Keep::All,
             1 => Keep::None,
-            _ => Keep::Some(self.draw.next()),
+            _ => Keep::Some(self.rng.next()),
         };
         let mut disk = self.host.disk.clone();
         disk.crash(keep);
@@ -286,22 +290,23 @@ impl Storm {
         self.reopen(disk, hint);
     }
 
-    /// What was flushed must be there byte for byte; behind it only what was once appended, and it is what counts now.
+    /// Flushed batches must be identical, and later ones must have been appended at some point. The model then adopts
+    /// the recovered log.
     fn compare(&mut self, end: Offset) {
         let all = self.host.read_all().unwrap();
         let mut found = Vec::new();
         let mut at = 0;
         while at < all.len() {
-            let facts = BatchFacts::read(&all[at..]).unwrap();
-            let size = usize::try_from(facts.size).unwrap();
+            let header = BatchFacts::read(&all[at..]).unwrap();
+            let size = usize::try_from(header.size).unwrap();
             let bytes = all[at..at + size].to_vec();
-            let is_known = self.model.ever.contains(&bytes);
-            assert!(is_known, "{}: {facts:?} is invented", self.what);
-            found.push((facts.base, facts.next(), bytes));
+            let is_known = self.model.all_appended.contains(&bytes);
+            assert!(is_known, "{}: {header:?} was never appended", self.context);
+            found.push((header.base, header.next(), bytes));
             at += size;
         }
         let start = self.host.log.start();
-        let certain = |batches: &[(Offset, Offset, Vec<u8>)], flushed: Offset| {
+        let durable = |batches: &[(Offset, Offset, Vec<u8>)], flushed: Offset| {
             batches
                 .iter()
                 .filter(|(_, next, _)| *next > start && *next <= flushed)
@@ -310,10 +315,10 @@ impl Storm {
         };
         let flushed = self.model.flushed;
         assert_eq!(
-            certain(&found, flushed),
-            certain(&self.model.batches, flushed),
+            durable(&found, flushed),
+            durable(&self.model.batches, flushed),
             "{}",
-            self.what
+            self.context
         );
         self.model.batches = found;
         self.model.truncate(end);
@@ -322,41 +327,41 @@ impl Storm {
     fn reopen(&mut self, disk: Disk, hint: OpenHint) {
         self.host = Host::on(disk, self.config.clone(), hint);
         self.host.now.wall = Timestamp::from_millis(1000);
-        self.host.order = Some(Draw(self.draw.next() | 1));
+        self.host.order = Some(Draw(self.rng.next() | 1));
         self.host.open();
         self.host.run();
         assert!(
             self.host.log.is_open(),
             "{} {hint:?}: {:?}",
-            self.what,
+            self.context,
             self.host.events
         );
         let end = self.host.log.end();
         assert!(
             end >= self.model.flushed,
             "{}: lost {end} of {:?}",
-            self.what,
+            self.context,
             self.model.flushed
         );
         self.compare(end);
-        self.settle();
+        self.apply_events();
     }
 }
 
 #[test]
-fn log_keeps_its_promises_through_any_weather() {
+fn log_matches_the_model_under_random_faults() {
     for seed in 1..=150 {
-        let mut storm = Storm::new(seed);
+        let mut harness = Harness::new(seed);
         for at in 0..160 {
-            storm.what = format!("seed {seed} act {at}");
-            storm.act();
+            harness.context = format!("seed {seed} step {at}");
+            harness.random_step();
         }
-        storm.run();
-        storm.host.flush_all();
-        storm.settle();
-        check_layout(&storm.host, &storm.what);
-        let end = storm.host.log.end();
-        let all = storm.host.read_all().unwrap();
-        assert_eq!(all, storm.model.bytes(storm.host.log.start(), end));
+        harness.run();
+        harness.host.flush_all();
+        harness.apply_events();
+        check_layout(&harness.host, &harness.context);
+        let end = harness.host.log.end();
+        let all = harness.host.read_all().unwrap();
+        assert_eq!(all, harness.model.bytes(harness.host.log.start(), end));
     }
 }

@@ -1,4 +1,4 @@
-//! Look-ups by time, against a search through everything.
+//! Timestamp lookups, checked against a linear search.
 
 use crate::{
     batch::CompressionType,
@@ -19,24 +19,24 @@ const CODECS: [CompressionType; 5] = [
     CompressionType::Zstd,
 ];
 
-/// Appends batches with drawn timestamps; returns all of them by offset.
-fn drawn(seed: u64, jumpy: bool) -> (Host, Vec<i64>) {
-    let mut draw = Draw(seed);
+/// Appends batches with random timestamps; returns each record's timestamp in offset order.
+fn random_log(seed: u64, is_unordered: bool) -> (Host, Vec<i64>) {
+    let mut rng = Draw(seed);
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
     let mut all = Vec::new();
     for at in 0..50 {
-        let base = if jumpy {
-            i64::try_from(draw.below(500)).unwrap()
+        let base = if is_unordered {
+            i64::try_from(rng.below(500)).unwrap()
         } else {
             at * 10
         };
-        let count = 1 + draw.below(3);
+        let count = 1 + rng.below(3);
         let timestamps: Vec<i64> = (0..count)
-            .map(|_| base + i64::try_from(draw.below(12)).unwrap())
+            .map(|_| base + i64::try_from(rng.below(12)).unwrap())
             .collect();
-        let codec = CODECS[usize::try_from(draw.below(5)).unwrap()];
+        let codec = CODECS[usize::try_from(rng.below(5)).unwrap()];
         host.append(&batch_of(&timestamps, at, codec)).unwrap();
         all.extend(timestamps);
     }
@@ -44,57 +44,57 @@ fn drawn(seed: u64, jumpy: bool) -> (Host, Vec<i64>) {
     (host, all)
 }
 
-/// Kafka's rule: the first segment whose largest timestamp reaches the target, then the first record in it.
-fn naive(all: &[i64], target: i64, start: usize) -> Option<(i64, i64)> {
+/// Returns the offset and timestamp of the first record at or after `target`, as Kafka does.
+fn linear_search(all: &[i64], target: i64, start: usize) -> Option<(i64, i64)> {
     let offset = (start..all.len()).find(|offset| all[*offset] >= target)?;
     Some((i64::try_from(offset).unwrap(), all[offset]))
 }
 
-fn plain(found: Option<FoundOffset>) -> Option<(i64, i64)> {
+fn offset_and_timestamp(found: Option<FoundOffset>) -> Option<(i64, i64)> {
     found.map(|found| (found.offset, found.timestamp))
 }
 
-fn check(host: &mut Host, all: &[i64], what: &str) {
+fn check(host: &mut Host, all: &[i64], context: &str) {
     let start = usize::try_from(host.log.start()).unwrap();
     for target in -2..520 {
         let found = host.lookup(LookupTarget::Timestamp(target)).unwrap();
         assert_eq!(
-            plain(found),
-            naive(all, target, start),
-            "{what} target {target}"
+            offset_and_timestamp(found),
+            linear_search(all, target, start),
+            "{context} target {target}"
         );
     }
     let max = all.iter().max().copied().unwrap();
     let first = all.iter().position(|timestamp| *timestamp == max).unwrap();
     let found = host.lookup(LookupTarget::MaxTimestamp).unwrap();
     assert_eq!(
-        plain(found),
+        offset_and_timestamp(found),
         Some((i64::try_from(first).unwrap(), max)),
-        "{what}"
+        "{context}"
     );
 }
 
 #[test]
 fn first_record_at_or_after_a_time_is_found_in_memory_and_on_disk() {
     for seed in 1..6 {
-        for jumpy in [false, true] {
-            let what = format!("seed {seed} jumpy {jumpy}");
-            let (mut host, all) = drawn(seed, jumpy);
-            check(&mut host, &all, &what);
+        for is_unordered in [false, true] {
+            let context = format!("seed {seed} unordered {is_unordered}");
+            let (mut host, all) = random_log(seed, is_unordered);
+            check(&mut host, &all, &context);
             host.flush_all();
-            check(&mut host, &all, &what);
+            check(&mut host, &all, &context);
             let (disk, hint) = host.stop();
             let mut host = Host::opened(disk, small_config(), hint);
-            check(&mut host, &all, &format!("{what} reopened"));
+            check(&mut host, &all, &format!("{context} reopened"));
             host.with(|log, cx| log.delete_before(cx, 33, StartReason::DeleteRecords));
             host.run();
             let start = usize::try_from(host.log.start()).unwrap();
             for target in 0..520 {
                 let found = host.lookup(LookupTarget::Timestamp(target)).unwrap();
                 assert_eq!(
-                    plain(found),
-                    naive(&all, target, start),
-                    "{what} deleted {target}"
+                    offset_and_timestamp(found),
+                    linear_search(&all, target, start),
+                    "{context} deleted {target}"
                 );
             }
         }
@@ -102,7 +102,7 @@ fn first_record_at_or_after_a_time_is_found_in_memory_and_on_disk() {
 }
 
 #[test]
-fn look_up_skips_nothing_because_of_where_an_earlier_read_ended() {
+fn lookup_is_independent_of_the_previous_read_position() {
     let config = LogConfig {
         index_interval_bytes: 1000,
         ..LogConfig::default()
@@ -126,13 +126,17 @@ fn look_up_skips_nothing_because_of_where_an_earlier_read_ended() {
         host.read(request).unwrap();
         for (time, offset) in all.iter().zip(0..) {
             let found = host.lookup(LookupTarget::Timestamp(*time)).unwrap();
-            assert_eq!(plain(found), Some((offset, *time)), "after {max_bytes}");
+            assert_eq!(
+                offset_and_timestamp(found),
+                Some((offset, *time)),
+                "after {max_bytes}"
+            );
         }
     }
 }
 
 #[test]
-fn batch_that_claims_a_time_that_none_of_its_records_has_ends_the_search() {
+fn batch_with_an_inflated_max_timestamp_ends_the_search() {
     let mut host = Host::new(small_config(), fresh());
     host.open();
     host.run();
@@ -145,14 +149,18 @@ fn batch_that_claims_a_time_that_none_of_its_records_has_ends_the_search() {
     }
     host.run();
     let found = host.lookup(LookupTarget::Timestamp(50)).unwrap();
-    assert_eq!(plain(found), Some((0, 90)), "its word is taken");
+    assert_eq!(
+        offset_and_timestamp(found),
+        Some((0, 90)),
+        "the header's max timestamp is trusted"
+    );
     let found = host.lookup(LookupTarget::Timestamp(15)).unwrap();
-    assert_eq!(plain(found), Some((1, 20)));
+    assert_eq!(offset_and_timestamp(found), Some((1, 20)));
 }
 
 #[test]
-fn ends_carry_their_epochs_and_no_timestamp() {
-    let (mut host, all) = drawn(3, false);
+fn earliest_and_latest_have_an_epoch_and_no_timestamp() {
+    let (mut host, all) = random_log(3, false);
     let earliest = host.lookup(LookupTarget::Earliest).unwrap().unwrap();
     assert_eq!((earliest.offset, earliest.timestamp), (0, -1));
     assert_eq!(earliest.epoch, Some(crate::ids::Epoch(1)));
@@ -161,7 +169,7 @@ fn ends_carry_their_epochs_and_no_timestamp() {
 }
 
 #[test]
-fn cost_of_a_look_up_does_not_grow_with_the_log() {
+fn lookup_cost_does_not_grow_with_the_log() {
     let mut costs = Vec::new();
     for batches in [200, 20_000] {
         let config = LogConfig {

@@ -43,9 +43,9 @@ impl Model {
         self.0.insert(offset, (producer_id, outcome));
     }
 
-    fn check(&self, host: &Host, what: &str) {
+    fn check(&self, host: &Host, context: &str) {
         let log = &host.log;
-        assert!(log.is_open(), "{what}: {:?}", host.events);
+        assert!(log.is_open(), "{context}: {:?}", host.events);
         let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
         for (&offset, &(producer, outcome)) in self.0.range(..log.end()) {
             if outcome.is_none() {
@@ -58,7 +58,7 @@ impl Model {
                 assert_eq!(
                     log.last_stable_offset(offset + 1),
                     stable.max(log.start()),
-                    "{what}"
+                    "{context}"
                 );
             }
         }
@@ -72,7 +72,7 @@ impl Model {
             assert_eq!(
                 actual.collect::<Vec<_>>(),
                 expected.copied().collect::<Vec<_>>(),
-                "{what}"
+                "{context}"
             );
         }
     }
@@ -106,30 +106,30 @@ fn aborts() -> (Host, Model) {
 #[test]
 fn state_matches_the_log_in_random_histories() {
     for seed in 1..100 {
-        let mut draw = Draw(seed * 104_729);
+        let mut rng = Draw(seed * 104_729);
         let (mut host, mut model) = (
             Host::opened(Disk::new(), small_config(), fresh()),
             Model::default(),
         );
         for step in 0..25 {
-            host.order = Some(Draw(draw.next()));
-            for _ in 0..draw.below(14) {
-                let outcome = (draw.below(2) == 0).then(|| draw.below(3) == 0);
-                model.append(&mut host, draw.below(3).cast_signed(), outcome);
+            host.order = Some(Draw(rng.next()));
+            for _ in 0..rng.below(14) {
+                let outcome = (rng.below(2) == 0).then(|| rng.below(3) == 0);
+                model.append(&mut host, rng.below(3).cast_signed(), outcome);
             }
-            host.budget = draw.below(40);
+            host.budget = rng.below(40);
             host.run();
             host.budget = u64::MAX;
-            match draw.below(6) {
+            match rng.below(6) {
                 0 => {
-                    let to = (host.log.end() - draw.below(20).cast_signed()).max(0);
+                    let to = (host.log.end() - rng.below(20).cast_signed()).max(0);
                     host.with(|log, cx| log.truncate_to(cx, to));
                 }
                 1 => {
                     host.fail = Some((|op| matches!(op, FileOp::Write { .. }), FaultKind::NoSpace))
                 }
                 2 => {
-                    host.disk.crash(Keep::Some(draw.next()));
+                    host.disk.crash(Keep::Some(rng.next()));
                     host = Host::opened(host.disk, small_config(), fresh());
                 }
                 3 => host = restart(host),
@@ -172,7 +172,7 @@ fn deletion_removes_index_files_and_keeps_an_open_transaction() {
 }
 
 #[test]
-fn abort_marker_is_removable_only_once_its_entry_is_durably_gone() {
+fn abort_marker_is_removable_only_once_its_entry_is_durably_removed() {
     let (mut host, _) = aborts();
     host.with(|log, cx| log.forget_aborted_below(cx, 14));
     assert!(!host.log.may_remove_abort_marker(13));

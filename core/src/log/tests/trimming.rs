@@ -30,7 +30,7 @@ fn retain(host: &mut Host, now: i64) {
     retain_below(host, now, high_watermark);
 }
 
-/// Runs retention and does what it says, as the host would once the start is durable.
+/// Runs retention and applies the new log start offset, as the host would once that is durable.
 fn retain_below(host: &mut Host, now: i64, high_watermark: Offset) {
     host.with(|log, cx| log.apply_retention(cx, Timestamp::from_millis(now), high_watermark));
     host.run();
@@ -63,7 +63,7 @@ fn size_retention_keeps_at_least_the_configured_bytes() {
     let size = host.log.size_bytes();
     assert!((1500..1500 + 700).contains(&size), "{size}");
     assert!(host.log.start() > 0);
-    let told = host.events.iter().any(|event| {
+    let is_reported = host.events.iter().any(|event| {
         matches!(
             event,
             LogEvent::StartMoved {
@@ -72,7 +72,7 @@ fn size_retention_keeps_at_least_the_configured_bytes() {
             }
         )
     });
-    assert!(told);
+    assert!(is_reported);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn time_retention_deletes_even_the_active_segment_and_keeps_the_end() {
     retain(&mut host, 2000);
     assert_eq!((host.log.start(), host.log.end()), (80, 80));
     assert_eq!(host.log.probe().segments, [(80, 0)]);
-    assert!(deleted_names(&host) > 0, "files stay for a while");
+    assert!(deleted_names(&host) > 0, "removal is delayed");
     host.now.instant = host.log.deadline().unwrap();
     host.with(|log, cx| log.on_timeout(cx));
     host.run();
@@ -104,7 +104,7 @@ fn time_retention_deletes_even_the_active_segment_and_keeps_the_end() {
 }
 
 #[test]
-fn retention_works_on_segments_of_an_earlier_incarnation() {
+fn retention_applies_to_segments_from_before_a_restart() {
     let config = LogConfig {
         retention_ms: 30,
         ..small_config()
@@ -118,7 +118,7 @@ fn retention_works_on_segments_of_an_earlier_incarnation() {
 }
 
 #[test]
-fn record_from_the_future_is_named_and_keeps_its_segment() {
+fn future_timestamp_is_reported_and_blocks_retention() {
     let config = LogConfig {
         retention_ms: 10,
         ..small_config()
@@ -134,7 +134,7 @@ fn record_from_the_future_is_named_and_keeps_its_segment() {
     host.flush_all();
     retain(&mut host, 1_000_000);
     assert_eq!(host.log.start(), 0);
-    let named = host.events.iter().any(|event| {
+    let is_reported = host.events.iter().any(|event| {
         matches!(
             event,
             LogEvent::Notice(Event::FutureTimestamp {
@@ -144,7 +144,7 @@ fn record_from_the_future_is_named_and_keeps_its_segment() {
             })
         )
     });
-    assert!(named);
+    assert!(is_reported);
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn expected(end: Offset) -> Vec<u8> {
 }
 
 #[test]
-fn truncation_cuts_at_the_batch_and_the_log_goes_on() {
+fn truncation_rounds_down_to_a_batch_boundary_and_appends_continue() {
     for reopened in [false, true] {
         for offset in 1..60 {
             let mut host = filled(small_config(), 30);
@@ -235,13 +235,13 @@ fn truncation_cuts_at_the_batch_and_the_log_goes_on() {
 }
 
 #[test]
-fn crash_at_every_operation_of_a_truncation_keeps_what_lies_below() {
+fn crash_at_every_operation_of_a_truncation_keeps_earlier_records() {
     for budget in 0.. {
         let mut host = filled(small_config(), 20);
         host.order = Some(Draw(budget + 1));
         host.with(|log, cx| log.truncate_to(cx, 11));
         host.budget = budget;
-        let is_over = host.run();
+        let is_complete = host.run();
         for keep in [Keep::All, Keep::None, Keep::Some(budget * 7 + 3)] {
             let hint = OpenHint {
                 recovery_point: 10,
@@ -255,14 +255,14 @@ fn crash_at_every_operation_of_a_truncation_keeps_what_lies_below() {
             let end = host.log.end();
             assert_eq!(host.read_all().unwrap(), expected(end), "{budget} {keep:?}");
         }
-        if is_over {
+        if is_complete {
             break;
         }
     }
 }
 
 #[test]
-fn full_truncation_starts_anew_at_the_offset() {
+fn full_truncation_restarts_the_log_at_the_offset() {
     let mut host = filled(small_config(), 20);
     host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
     host.run();
@@ -285,7 +285,7 @@ fn full_truncation_starts_anew_at_the_offset() {
 }
 
 #[test]
-fn crash_at_every_operation_of_a_full_truncation_is_no_damage() {
+fn crash_at_every_operation_of_a_full_truncation_is_recoverable() {
     for budget in 0.. {
         let mut host = filled(small_config(), 20);
         host.flush_all();
@@ -293,7 +293,7 @@ fn crash_at_every_operation_of_a_full_truncation_is_no_damage() {
         host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
         assert_eq!((host.log.recovery_point(), host.log.synced_mark()), (0, 0));
         host.budget = budget;
-        let is_over = host.run();
+        let is_complete = host.run();
         for keep in [Keep::All, Keep::None, Keep::Some(budget * 7 + 3)] {
             let hint = OpenHint {
                 recovery_point: host.log.recovery_point(),
@@ -306,14 +306,14 @@ fn crash_at_every_operation_of_a_full_truncation_is_no_damage() {
             assert!(host.log.is_open(), "{budget} {keep:?} {:?}", host.events);
             assert!(host.append(&batch(1)).is_ok());
         }
-        if is_over {
+        if is_complete {
             break;
         }
     }
 }
 
 #[test]
-fn emptied_log_promises_nothing_before_a_flush_has_made_that_durable() {
+fn full_truncation_resets_the_checkpoints_until_it_is_flushed() {
     let mut host = filled(small_config(), 20);
     host.flush_all();
     host.with(|log, cx| log.truncate_fully_and_start_at(cx, 500));
@@ -346,7 +346,7 @@ fn log_that_begins_below_deleted_segments_keeps_its_records_over_a_restart() {
         let mut host = filled(small_config(), 40);
         host.order = Some(Draw(seed + 1));
         host.with(|log, cx| log.delete_before(cx, 70, StartReason::RetentionSize));
-        // The deletion is anywhere on its way.
+        // Interrupt the deletion at any operation.
         host.budget = seed;
         host.run();
         host.budget = u64::MAX;
@@ -374,7 +374,7 @@ fn log_that_begins_below_deleted_segments_keeps_its_records_over_a_restart() {
 }
 
 #[test]
-fn deleted_log_leaves_no_file_open_whatever_it_was_doing() {
+fn deletion_at_any_operation_leaves_no_file_open() {
     for seed in 0..60 {
         let mut host = filled(small_config(), 40);
         host.order = Some(Draw(seed + 1));
@@ -410,7 +410,7 @@ fn sealed_segment_is_not_read_again_by_the_next_start() {
     }
     host.run();
     let (active, _) = host.log.probe().segments[1];
-    // As the host of a partition does it under the rule `replicated`: once for the roll, and again whenever it is told to.
+    // Flush as the host does under the flush policy `replicated`: once for the roll, and again on each `SealWritten`.
     host.flush();
     host.run();
     for _ in 0..4 {

@@ -68,7 +68,7 @@ fn age_counts_from_the_last_write_across_restarts() {
 }
 
 #[test]
-fn write_that_a_crash_left_unrecorded_ages_from_the_restart() {
+fn unrecorded_write_ages_from_the_restart() {
     let mut host = written();
     assert_eq!(start_at(&mut host, 8_000), 0);
     write_at(&mut host, 9_000);
