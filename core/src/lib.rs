@@ -1,17 +1,17 @@
 //! Seedlog's sans-IO core: every decision of a Kafka-compatible replicated log.
 //!
-//! Here is what a broker does with a request, with a torn file, with a clock that jumped: which bytes go where on disk, what
-//! counts as safe, when a client may be answered. Client machines (producer, consumer, admin) are here too.
+//! This crate implements request handling, the on-disk format, recovery, replication and the controller as state machines. It
+//! also has the client state machines: producer, consumer and admin.
 //!
-//! **What it is not.** There is no socket, file, clock, thread or randomness in this crate, and nothing async. Whoever wants to
-//! run a broker uses the package `seedlog`, which drives these machines with tokio; whoever wants to see one survive uses
-//! `seedlog-sim`, which drives the same machines through simulated failures. What a driver must keep is said in [`storage`] and
-//! [`broker`].
+//! **What it is not.** It uses no socket, file, clock, thread, entropy source or async runtime. Its only futures compress,
+//! decompress and validate batches; the broker polls them itself, to split a large batch into slices of work. The package
+//! `seedlog` drives these machines with tokio, and `seedlog-sim` drives them through simulated failures. [`storage`] and
+//! [`broker`] state what a driver must guarantee.
 //!
 //! **Read first** [`broker::Broker`], the outer machine with its [`broker::Input`]s and [`broker::Output`]s, and
-//! [`log::Log`], which decides every byte in a partition's folder.
+//! [`log::Log`], which decides every byte in a partition directory.
 //!
-//! A driver in ten lines, as far as it concerns the broker:
+//! The core of a driver:
 //!
 //! ```no_run
 //! use seedlog_core::{broker::{Broker, Input, Output}, time::{Instant, Now}};
@@ -24,13 +24,13 @@
 //! ) -> Option<Instant> {
 //!     broker.handle(now, input);
 //!     while let Some(output) = broker.poll_output() {
-//!         perform(output); // its end, if it has one, is the next input
+//!         perform(output); // its completion, if any, is a later input
 //!     }
 //!     broker.deadline() // when `Input::Timeout` is due
 //! }
 //! ```
 //!
-//! Machines are modules; each says at its top what it decides, its states, and what its host must guarantee. They exchange owned
+//! Machines are modules; each documents its responsibility, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
 mod acl;
 pub mod batch;
