@@ -25,6 +25,27 @@ pub(crate) const LONG_FILES: &[(&str, usize)] = &[
     ("sim/src/toy.rs", 650),
 ];
 
+/// The most fields of a struct, unless `ceilings.rs` lists it.
+pub(crate) const FIELDS_MAX: usize = 15;
+
+/// The most lines of code in all `impl` blocks of a type, unless `ceilings.rs` lists it.
+pub(crate) const IMPL_LINES_MAX: usize = 1000;
+
+/// Word stems that have no use beside the standard term, and that term. `ceilings.rs` lists the remaining occurrences.
+pub(crate) const NON_STANDARD_TERMS: &[(&str, &str)] = &[
+    ("errand", "controller request"),
+    ("folder", "directory"),
+    ("founding", "bootstrap"),
+    ("ghost", "reference model"),
+    ("in sync set", "ISR"),
+    ("mend", "fix"),
+    ("refus", "reject, error"),
+    ("unpack", "decompress"),
+];
+
+/// How far a module may stay below its ceiling of [`NON_STANDARD_TERMS`].
+pub(crate) const TERMS_SLACK: usize = 10;
+
 /// Words that Rust code does not contain, and what to write instead.
 pub(crate) const BANNED_IN_CODE: &[(&str, &str)] = &[
     (

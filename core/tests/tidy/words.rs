@@ -7,21 +7,25 @@ pub(crate) fn identifiers(line: &str) -> impl Iterator<Item = &str> {
 
 /// Returns whether one of the words that an identifier is made of is `part`, in any case.
 pub(crate) fn has_part(identifier: &str, part: &str) -> bool {
+    parts(identifier).iter().any(|word| word == part)
+}
+
+/// Splits an identifier into its words, in lower case.
+pub(crate) fn parts(identifier: &str) -> Vec<String> {
+    let mut words = Vec::new();
     let mut word = String::new();
-    let mut is_part = false;
     let mut before = '_';
     for letter in identifier.chars().chain(['_']) {
         let begins = letter == '_' || (letter.is_uppercase() && !before.is_uppercase());
-        if begins {
-            is_part |= word == part;
-            word.clear();
+        if begins && !word.is_empty() {
+            words.push(std::mem::take(&mut word));
         }
         if letter != '_' {
             word.push(letter.to_ascii_lowercase());
         }
         before = letter;
     }
-    is_part
+    words
 }
 
 /// Returns whether a line names a path or a word, and not merely something that contains it.
