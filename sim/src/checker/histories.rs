@@ -316,7 +316,7 @@ fn holder_with_an_io_error_may_be_awaited_but_not_a_corrupt_one() {
         (0..3).for_each(|node| restart_without_leader(&mut bench, node, 10));
         bench.event(Event::PartitionOffline {
             partition: partition(),
-            file: FilePath::new(LogDirId(0), "t-0"),
+            file: FilePath::root(LogDirId(0)).join("t-0"),
             at: None,
             reason,
         });
