@@ -1,147 +1,67 @@
-//! The log itself: its state, and where each completion goes.
+//! The log's components, its lifecycle, and the routing of completions.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
-
-use crate::{
-    event::{Event, OfflineReason, StartReason},
-    ids::{Epoch, Offset, TopicPartition, Uuid},
-    planted::PlantedSet,
-    storage::{Completion, FaultKind, FileOp, FilePath, Owner, StorageFault, StorageQueue},
-    time::Instant,
-};
+use std::sync::Arc;
 
 use super::{
-    append::InFlight,
+    append::Writer,
     cleaner::Cleaner,
     config::{LogConfig, OpenHint},
-    delete::Deletion,
-    epoch_cache::EpochCache,
-    epoch_file::EpochFile,
+    durability::{Durability, FlushMark, FlushSet},
+    env::{Env, Pending, PendingOps},
+    epochs::Epochs,
     event::{LogContext, LogEvent, ReadError},
-    flush::FlushState,
-    job::Job,
-    kept::Kept,
-    producers::{ProducerTable, Producers},
-    recovery::{Recovery, Slot},
-    retention::RetentionRun,
-    scrub::Scrub,
-    segment::{FileKind, Segment},
-    tail::Tail,
+    probe::LogState,
+    producers::Producers,
+    read::Reader,
+    recovery::{Progress, Recovery},
+    segments::Segments,
+    side_files::{Failure, Io, SideFiles},
     write_times::WriteTimes,
 };
+use crate::{
+    event::{Event, OfflineReason},
+    ids::{Epoch, Offset, TopicPartition, Uuid},
+    planted::PlantedSet,
+    storage::{Completion, FaultKind, FilePath, OpResult, Owner, StorageFault},
+};
 
-/// Where a log stands; see the module documentation for the table.
+/// See the table in the [module documentation](super).
 #[derive(Debug)]
-pub(super) enum State {
-    Closed,
+enum State {
+    Closed(OpenHint),
     Opening(Box<Recovery>),
     Open,
     Offline,
-    Deleting,
     Deleted,
 }
 
-/// What an operation in flight is for. Writes of batches are not here: see [`InFlight`].
 #[derive(Debug)]
-pub(super) enum Pending {
-    /// Part of opening or truncating.
-    Recovery(Slot),
-    /// A new or old file of a segment is opened or created.
-    Opened {
-        segment: Offset,
-        kind: FileKind,
-        create: bool,
-    },
-    /// A chunk of index entries is written.
-    IndexWrite {
-        segment: Offset,
-        kind: FileKind,
-        generation: u32,
-        upto: usize,
-        covered: usize,
-    },
-    /// A file is cut to undo a failed write; this must not fail.
-    Cut {
-        path: FilePath,
-        segment: Offset,
-        kind: FileKind,
-        generation: u32,
-    },
-    /// A file is created that is no longer wanted: it is removed afterwards.
-    Doomed { path: FilePath, remover: Remover },
-    /// A segment file is removed to undo a failed write; its name is free afterwards.
-    Removal { path: FilePath },
-    /// A job reads.
-    Job(u64),
-    /// A step of writing the epoch checkpoint.
-    Epochs,
-    /// A step of removing segments or the folder.
-    Deletion(u64),
-    /// Nothing depends on it.
-    Ignored,
-}
-
-/// On whose behalf a file of a segment is removed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Remover {
-    /// Writes are taken back.
-    Undo,
-    /// The log is opened or truncated; that step waits for it.
-    Recovery,
+struct Identity {
+    partition: TopicPartition,
+    dir: FilePath,
+    owner: Owner,
+    topic_id: Option<Uuid>,
 }
 
 /// One partition's log.
 #[derive(Debug)]
 pub struct Log {
-    pub(super) partition: TopicPartition,
-    pub(super) dir: FilePath,
-    pub(super) owner: Owner,
-    pub(super) config: Arc<LogConfig>,
-    pub(super) hint: OpenHint,
-    pub(super) planted: PlantedSet,
-    pub(super) state: State,
-    pub(super) topic_id: Option<Uuid>,
-    pub(super) start: Offset,
-    pub(super) end: Offset,
-    pub(super) written_end: Offset,
-    pub(super) flushed_end: Offset,
-    /// The log end at the last idleness check.
-    pub(super) idle_end: Offset,
-    pub(super) segments: Vec<Segment>,
-    pub(super) in_flight: VecDeque<InFlight>,
-    pub(super) tail: Tail,
-    pub(super) kept: Kept,
-    pub(super) known: Vec<(Offset, Offset, u32)>,
-    pub(super) epochs: EpochCache,
-    /// The partition's leader epoch when the log began to open, if the host knows it.
-    pub(super) opening_epoch: Option<Epoch>,
-    pub(super) epoch_file: EpochFile,
-    pub(super) producers: Producers,
-    pub(super) write_times: WriteTimes,
-    pub(super) cleaner: Cleaner,
-    pub(super) scrub: Option<Box<Scrub>>,
-    pub(super) pending: BTreeMap<u64, Pending>,
-    pub(super) jobs: BTreeMap<u64, Job>,
-    pub(super) next_job: u64,
-    pub(super) deletions: BTreeMap<u64, Deletion>,
-    /// Files whose removal must complete before their names may be used again.
-    pub(super) removals: u32,
-    /// Everything was removed so that the log begins anew; until that is durable, no checkpoint may say more than this.
-    pub(super) emptied: Option<Offset>,
-    pub(super) flush: FlushState,
-    pub(super) retention: Option<RetentionRun>,
-    pub(super) closing: bool,
-    /// Whether the last batch found no space; people have been told then.
-    pub(super) is_full: bool,
-    /// Whether a recovery got to its end: only then do the offsets above say what is on disk.
-    pub(super) opened: bool,
+    identity: Identity,
+    config: Arc<LogConfig>,
+    planted: PlantedSet,
+    state: State,
+    pending: PendingOps,
+    segments: Segments,
+    durability: Durability,
+    reader: Reader,
+    epochs: Epochs,
+    producers: Producers,
+    write_times: WriteTimes,
+    cleaner: Cleaner,
 }
 
 impl Log {
-    /// Makes a closed log; nothing is read before [`Log::open`].
+    /// Creates a closed log; nothing is read before [`Log::open`].
     #[must_use]
     pub fn new(
         partition: TopicPartition,
@@ -151,140 +71,330 @@ impl Log {
         hint: OpenHint,
     ) -> Self {
         Self {
-            partition,
-            dir,
-            owner,
+            identity: Identity {
+                partition,
+                dir,
+                owner,
+                topic_id: hint.fresh,
+            },
             config,
-            hint,
             planted: PlantedSet::NONE,
-            state: State::Closed,
-            topic_id: hint.fresh,
-            start: hint.log_start,
-            end: hint.log_start,
-            written_end: hint.log_start,
-            flushed_end: hint.log_start,
-            idle_end: hint.log_start,
-            // The first push would reserve four, which adds up over thousands of small logs.
-            segments: Vec::with_capacity(1),
-            in_flight: VecDeque::with_capacity(1),
-            tail: Tail::default(),
-            kept: Kept::default(),
-            known: Vec::new(),
-            epochs: EpochCache::default(),
-            opening_epoch: None,
-            epoch_file: EpochFile::default(),
+            state: State::Closed(hint),
+            pending: PendingOps::default(),
+            segments: Segments::new(hint.log_start),
+            durability: Durability::new(&hint),
+            reader: Reader::default(),
+            epochs: Epochs::default(),
             producers: Producers::default(),
             write_times: WriteTimes::default(),
             cleaner: Cleaner::default(),
-            scrub: None,
-            pending: BTreeMap::new(),
-            jobs: BTreeMap::new(),
-            next_job: 0,
-            deletions: BTreeMap::new(),
-            removals: 0,
-            emptied: None,
-            flush: FlushState::default(),
-            retention: None,
-            closing: false,
-            is_full: false,
-            opened: false,
         }
     }
 
-    /// Takes the end of one of this log's operations.
+    /// Starts recovery; [`LogEvent::Opened`] or [`LogEvent::Offline`] follows.
+    pub fn open(&mut self, cx: &mut LogContext<'_>) {
+        if let State::Closed(hint) = self.state {
+            self.planted = cx.planted;
+            self.state = State::Opening(Recovery::open(&mut self.writer(cx).env, hint));
+        }
+    }
+
+    /// As [`Self::open`], for a partition whose current leader epoch is known.
+    pub(crate) fn open_in_epoch(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
+        self.open(cx);
+        if let State::Opening(recovery) = &mut self.state {
+            recovery.set_leader_epoch(epoch);
+        }
+    }
+
+    /// Handles the completion of one of this log's operations.
     pub fn on_completion(&mut self, cx: &mut LogContext<'_>, completion: Completion) {
-        let seq = completion.id.seq;
-        if let Some(at) = self.find_write(seq) {
-            self.on_written(cx, at, completion.result);
-            return;
-        }
-        if self.producers.awaits(completion.id) || self.write_times.awaits(completion.id) {
-            return self.on_side_file(cx, completion);
-        }
-        if self.cleaner.awaits(completion.id) {
-            return self.on_cleaner_completion(cx, completion);
-        }
-        if self
-            .scrub
-            .as_ref()
-            .is_some_and(|scrub| scrub.awaits(completion.id))
-        {
-            return self.on_scrub_completion(completion);
-        }
-        // An unknown operation was given up: undone by a truncation, or of a log that is offline.
-        let Some(pending) = self.pending.remove(&seq) else {
+        let id = completion.id;
+        let result = if let Some(write) = self.durability.find_write(id.seq) {
+            self.on_written(cx, write, completion.result)
+        } else if self.producers.awaits(id) || self.write_times.awaits(id) {
+            self.on_side_file(cx, completion)
+        } else if self.cleaner.awaits(id) {
+            self.on_cleaner_completion(cx, completion)
+        } else if self.reader.scrub_awaits(id) {
+            return self.on_scrub_completion(cx, completion);
+        } else if let Some(pending) = self.pending.take(id.seq) {
+            let result = self.on_pending(cx, pending, completion.result);
+            self.pending.free_if_empty();
+            self.reader.free_if_empty();
+            result
+        } else {
+            // Abandoned by a truncation, or when the log went offline.
             return;
         };
-        let result = completion.result;
+        if let Err(failure) = result {
+            self.go_offline(cx, failure);
+        }
+    }
+
+    fn on_pending(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        pending: Pending,
+        result: Result<OpResult, StorageFault>,
+    ) -> Result<(), Failure> {
+        let (recovery, mut w) = self.split(cx);
         match pending {
-            Pending::Recovery(slot) => self.on_recovery(cx, slot, result),
-            Pending::Opened {
+            Pending::Recovery(slot) => {
+                let recovery = recovery.expect("recovery ends after its operations");
+                recovery.on_completion(&mut w, slot, result)?;
+                self.run_recovery(cx)?;
+            }
+            Pending::Open {
                 segment,
                 kind,
                 create,
-            } => self.on_file_opened(cx, segment, kind, create, result),
-            Pending::IndexWrite {
-                segment,
-                kind,
-                generation,
-                upto,
-                covered,
-            } => self.on_index_written(cx, segment, (kind, generation), (upto, covered), result),
-            Pending::Cut {
-                path,
-                segment,
-                kind,
-                generation,
-            } => self.on_cut(cx, path, segment, (kind, generation), result),
-            Pending::Doomed { path, remover } => self.submit_removal(cx, path, remover),
-            Pending::Removal { path } => self.on_removed(cx, path, result),
-            Pending::Job(job) => self.on_job(cx, job, result),
-            Pending::Epochs => self.on_epoch_step(cx, result),
-            Pending::Deletion(id) => self.on_deletion_step(cx, id, result),
+            } => {
+                let file = (segment, kind);
+                let failed = w
+                    .segments
+                    .on_opened(&w.env, w.durability, file, create, result)?;
+                if let Some((write, fault)) = failed {
+                    self.undo_writes(cx, write, fault)?;
+                }
+            }
+            Pending::IndexWrite(write) => w.segments.on_index_written(&mut w.env, write, result)?,
+            Pending::Truncation(op) => w.segments.on_truncated(&w.env, op, result)?,
+            Pending::Orphan(path, remover) => remover.remove(&mut w.env, path),
+            Pending::Removal(path) => w.durability.on_removed(path, result)?,
+            Pending::Job(id) => self.run_reader(cx, |reader, src| reader.on_read(src, id, result)),
+            Pending::Epochs => {
+                if w.epochs.on_completion(&mut w.env, w.durability, result)? {
+                    self.poll_close(cx);
+                }
+            }
+            Pending::Deletion(id) => {
+                w.segments
+                    .on_deletion_step(&mut w.env, w.durability, w.producers, id, result)?;
+            }
             Pending::Ignored => {}
         }
-        self.free_empty_maps();
+        Ok(())
     }
 
-    /// Returns when [`Log::on_timeout`] is next due.
-    #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
-        self.deletions
-            .values()
-            .filter_map(Deletion::due)
-            .chain(self.cleaner.deadline())
-            .min()
+    /// Takes the open log out of service until `truncation` is complete.
+    pub(super) fn start_truncation(&mut self, cx: &mut LogContext<'_>, truncation: Box<Recovery>) {
+        assert!(self.is_open(), "only an open log is truncated");
+        self.state = State::Opening(truncation);
+        if let Err(failure) = self.run_recovery(cx) {
+            self.go_offline(cx, failure);
+        }
     }
 
-    /// Does what has come due.
-    pub fn on_timeout(&mut self, cx: &mut LogContext<'_>) {
-        self.run_due_deletions(cx);
-        self.poll_cleaner(cx);
+    fn run_recovery(&mut self, cx: &mut LogContext<'_>) -> Result<(), Failure> {
+        let (recovery, mut w) = self.split(cx);
+        let recovery = recovery.expect("the log is opening");
+        let progress = recovery.run(&mut w);
+        self.identity.topic_id = recovery.topic_id();
+        match progress? {
+            Progress::Waiting => {}
+            Progress::Identified(listing, cleaner_checkpoint) => {
+                self.side_files(cx).load(&listing, cleaner_checkpoint);
+                return self.run_recovery(cx);
+            }
+            Progress::Foreign { is_empty } => {
+                self.state = State::Deleted;
+                self.pending.abandon_all();
+                let owner = self.identity.topic_id;
+                cx.events.push(LogEvent::Foreign { owner, is_empty });
+            }
+            Progress::Done { end, is_clean } => {
+                self.producers
+                    .reload(&self.segments, end, is_clean, cx.planted);
+                self.poll_producers(cx);
+                self.maybe_finish_recovery(cx);
+            }
+        }
+        Ok(())
     }
 
-    /// Begins to keep the bytes of new batches until they are settled, or stops: followers read them before.
+    /// Puts the log in service once the producer state is loaded.
+    pub(super) fn maybe_finish_recovery(&mut self, cx: &mut LogContext<'_>) {
+        match std::mem::replace(&mut self.state, State::Open) {
+            State::Opening(recovery) if !self.producers.is_loading() => {
+                recovery.finish(&mut self.writer(cx))
+            }
+            state => self.state = state,
+        }
+    }
+
+    /// Takes the log offline because its log directory failed.
+    pub fn fail(&mut self, cx: &mut LogContext<'_>, fault: StorageFault) {
+        self.go_offline(cx, Failure::Fault(self.dir().clone(), fault));
+    }
+
+    /// Fails pending appends and reads, and abandons the operations in flight.
+    pub(super) fn go_offline(&mut self, cx: &mut LogContext<'_>, failure: Failure) {
+        let (file, at, reason) = failure.report(cx.events);
+        if matches!(self.state, State::Offline | State::Deleted) {
+            return;
+        }
+        self.state = State::Offline;
+        self.pending.abandon_all();
+        self.abandon_side_files(cx);
+        if self.durability.abandon_writes() {
+            let fault = match reason {
+                OfflineReason::Fault(fault) => fault,
+                OfflineReason::Damaged | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
+            };
+            let from = self.written_end();
+            cx.events.push(LogEvent::AppendFailed { from, fault });
+        }
+        self.reader.fail_jobs(cx.events, ReadError::Offline);
+        cx.events.push(LogEvent::Notice(Event::PartitionOffline {
+            partition: self.partition().clone(),
+            file: file.clone(),
+            at,
+            reason,
+        }));
+        cx.events.push(LogEvent::Offline { file, at, reason });
+    }
+
+    /// Closes the log and renames its directory, which is removed later only if its new name ends in `-delete`.
+    pub(crate) fn unlink_to(&mut self, cx: &mut LogContext<'_>, to: FilePath) {
+        let metadata_file = match std::mem::replace(&mut self.state, State::Deleted) {
+            State::Deleted => return,
+            State::Opening(recovery) => recovery.open_file(),
+            State::Closed(_) | State::Open | State::Offline => None,
+        };
+        self.pending.abandon_all();
+        self.abandon_side_files(cx);
+        let mut w = self.writer(cx);
+        w.durability.abandon_writes();
+        w.reader.cancel(w.env.events, ReadError::Offline);
+        w.reader.clear_caches();
+        // An unlinked file holds its disk space until it is closed.
+        let files = w.durability.take_open_files().chain(w.epochs.abandon());
+        w.segments
+            .delete_dir(&mut w.env, to, files.chain(metadata_file));
+    }
+
+    /// Adds the files that must be fsynced for every written record to be durable; `None` if there are none.
+    ///
+    /// Pass the result to [`Log::flush_done`] once the whole set is fsynced. If that fails, call [`Log::fail`].
+    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<FlushMark> {
+        let dir = &self.identity.dir;
+        (self.is_open() && self.needs_flush()).then(|| {
+            self.durability
+                .start_flush(set, &self.segments, dir, self.planted)
+        })
+    }
+
+    /// Enables or disables the tail cache, from which followers fetch uncommitted batches.
     pub fn keep_unsettled(&mut self, is_wanted: bool) {
-        self.kept.want(is_wanted);
-    }
-
-    pub(crate) const fn tail_cache_bytes(&self) -> usize {
-        self.kept.size()
+        self.reader.enable_tail_cache(is_wanted);
     }
 
     /// Frees the tail cache; followers then read those batches from disk.
     pub(crate) fn drop_tail_cache(&mut self) {
-        self.kept.clear();
+        self.reader.drop_tail_cache();
     }
 
-    /// Takes note that records below an offset are never cut off again.
+    /// Records that the log will never be truncated below `offset`.
     pub fn settle_below(&mut self, offset: Offset) {
-        self.kept.settle(offset);
+        self.reader.on_high_watermark(offset);
         self.producers.on_high_watermark(offset);
     }
 
-    /// Swaps the settings; they hold from the next decision on.
+    /// Forgets the producers whose last append was at or before `cutoff_ms`.
+    pub(crate) fn expire_producers(&mut self, cutoff_ms: i64) {
+        self.producers.expire(cutoff_ms);
+    }
+
+    /// Frees caches and queues if nothing was appended since the last call. Reads then use the index, as after a restart.
+    pub(crate) fn shrink_if_idle(&mut self) {
+        if self.durability.check_idle() && self.is_open() {
+            self.durability.shrink();
+            self.reader.shrink();
+            self.producers.shrink();
+        }
+    }
+
+    /// Replaces the settings; they apply from the next decision on.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.config = config;
+    }
+
+    /// Borrows the components that an append, a truncation or a deletion changes together.
+    pub(super) fn writer<'a>(&'a mut self, cx: &'a mut LogContext<'_>) -> Writer<'a> {
+        self.split(cx).1
+    }
+
+    fn split<'a>(
+        &'a mut self,
+        cx: &'a mut LogContext<'_>,
+    ) -> (Option<&'a mut Recovery>, Writer<'a>) {
+        let writer = Writer {
+            env: Env {
+                now: cx.now,
+                storage: cx.storage,
+                events: cx.events,
+                planted: cx.planted,
+                is_open: self.is_open(),
+                may_have_gaps: self.may_have_gaps(),
+                partition: &self.identity.partition,
+                dir: &self.identity.dir,
+                owner: self.identity.owner,
+                config: &self.config,
+                pending: &mut self.pending,
+            },
+            segments: &mut self.segments,
+            durability: &mut self.durability,
+            reader: &mut self.reader,
+            epochs: &mut self.epochs,
+            producers: &mut self.producers,
+        };
+        match &mut self.state {
+            State::Opening(recovery) => (Some(recovery), writer),
+            _ => (None, writer),
+        }
+    }
+
+    /// Borrows the components that manage their own files.
+    pub(super) fn side_files<'a>(&'a mut self, cx: &'a mut LogContext<'_>) -> SideFiles<'a> {
+        SideFiles {
+            io: Io {
+                storage: cx.storage,
+                events: cx.events,
+                owner: self.identity.owner,
+                dir: &self.identity.dir,
+                partition: &self.identity.partition,
+                segments: &self.segments,
+                is_compacted: self.may_have_gaps(),
+                now_ms: cx.now.wall.as_millis(),
+                planted: cx.planted,
+            },
+            producers: &mut self.producers,
+            write_times: &mut self.write_times,
+            cleaner: &mut self.cleaner,
+        }
+    }
+
+    /// A cleaner pass reads the whole log while it runs, so it is taken out of the cleaner and put back.
+    pub(super) const fn cleaner_mut(&mut self) -> &mut Cleaner {
+        &mut self.cleaner
+    }
+
+    /// Returns the lifecycle state.
+    #[must_use]
+    pub const fn state(&self) -> LogState {
+        match self.state {
+            State::Closed(_) => LogState::Closed,
+            State::Opening(_) => LogState::Opening,
+            State::Open => LogState::Open,
+            State::Offline => LogState::Offline,
+            State::Deleted => LogState::Deleted,
+        }
+    }
+
+    /// Returns whether the log is known to have no directory: it is new, and was never opened.
+    pub(crate) const fn is_uncreated(&self) -> bool {
+        matches!(self.state, State::Closed(hint) if hint.fresh.is_some() && !hint.shared_name)
     }
 
     /// Returns the settings.
@@ -296,204 +406,59 @@ impl Log {
     /// Returns the partition.
     #[must_use]
     pub const fn partition(&self) -> &TopicPartition {
-        &self.partition
+        &self.identity.partition
+    }
+
+    /// Returns the partition directory.
+    #[must_use]
+    pub const fn dir(&self) -> &FilePath {
+        &self.identity.dir
+    }
+
+    /// Returns the topic id in `partition.metadata`.
+    #[must_use]
+    pub const fn topic_id(&self) -> Option<Uuid> {
+        self.identity.topic_id
     }
 
     /// Returns the owner of the log's file operations.
     pub(crate) const fn owner(&self) -> Owner {
-        self.owner
+        self.identity.owner
     }
 
-    /// Returns the partition's folder.
-    #[must_use]
-    pub const fn dir(&self) -> &FilePath {
-        &self.dir
+    pub(super) const fn planted(&self) -> PlantedSet {
+        self.planted
     }
 
-    /// Returns the topic id that the folder names.
-    #[must_use]
-    pub const fn topic_id(&self) -> Option<Uuid> {
-        self.topic_id
+    pub(super) const fn pending(&self) -> &PendingOps {
+        &self.pending
     }
 
-    /// Returns whether the log can be read and appended to.
-    #[must_use]
-    pub const fn is_open(&self) -> bool {
-        matches!(self.state, State::Open)
+    pub(super) const fn segments(&self) -> &Segments {
+        &self.segments
     }
 
-    /// Returns whether the log went offline.
-    #[must_use]
-    pub const fn is_offline(&self) -> bool {
-        matches!(self.state, State::Offline)
+    pub(super) const fn durability(&self) -> &Durability {
+        &self.durability
     }
 
-    /// Returns the first offset.
-    #[must_use]
-    pub const fn start(&self) -> Offset {
-        self.start
+    pub(super) const fn reader(&self) -> &Reader {
+        &self.reader
     }
 
-    /// Returns the offset that the next record will get.
-    #[must_use]
-    pub const fn end(&self) -> Offset {
-        self.end
+    pub(super) const fn epochs(&self) -> &Epochs {
+        &self.epochs
     }
 
-    /// Returns one past the last offset below which everything is in the page cache.
-    #[must_use]
-    pub const fn written_end(&self) -> Offset {
-        self.written_end
+    pub(super) const fn producer_state(&self) -> &Producers {
+        &self.producers
     }
 
-    /// Returns one past the last offset below which everything is durable, directory entries included.
-    #[must_use]
-    pub const fn flushed_end(&self) -> Offset {
-        self.flushed_end
+    pub(super) const fn write_times(&self) -> &WriteTimes {
+        &self.write_times
     }
 
-    /// Returns the size of all segments.
-    #[must_use]
-    pub fn size_bytes(&self) -> u64 {
-        self.segments
-            .iter()
-            .map(|segment| u64::from(segment.size))
-            .sum()
-    }
-
-    /// Returns the latest leader epoch.
-    #[must_use]
-    pub fn latest_epoch(&self) -> Option<Epoch> {
-        self.epochs.latest()
-    }
-
-    /// Answers OffsetForLeaderEpoch: the largest known epoch at most `epoch` and where it ends, `None` when unknown.
-    #[must_use]
-    pub fn epoch_end(&self, epoch: Epoch) -> Option<(Epoch, Offset)> {
-        self.epochs.end_of(epoch, self.end)
-    }
-
-    /// Returns the idempotent producers as of the log end.
-    pub(crate) const fn producers(&self) -> &ProducerTable {
-        self.producers.table()
-    }
-
-    /// Forgets the producers whose last append was at or before `cutoff_ms`.
-    pub(crate) fn expire_producers(&mut self, cutoff_ms: i64) {
-        self.producers.expire(cutoff_ms);
-    }
-
-    /// Submits an operation and notes what it is for.
-    pub(super) fn submit(&mut self, storage: &mut StorageQueue, op: FileOp, pending: Pending) {
-        let id = storage.submit(self.owner, op);
-        self.pending.insert(id.seq, pending);
-    }
-
-    /// Returns whether `offset` lies in an earlier segment than `limit`. A read ends with its segment, so it cannot grow any more.
-    pub(crate) fn is_in_earlier_segment(&self, offset: Offset, limit: Offset) -> bool {
-        self.segment_index(offset) < self.segment_index(limit)
-    }
-
-    /// Finds the segment that holds or would hold `offset`.
-    pub(super) fn segment_index(&self, offset: Offset) -> Option<usize> {
-        self.segments
-            .partition_point(|segment| segment.base <= offset)
-            .checked_sub(1)
-    }
-
-    /// Finds the segment that begins exactly at `base`.
-    pub(super) fn segment_at(&mut self, base: Offset) -> Option<&mut Segment> {
-        let at = self
-            .segments
-            .binary_search_by_key(&base, |segment| segment.base)
-            .ok()?;
-        self.segments.get_mut(at)
-    }
-
-    /// Returns the offset after the segment at this place.
-    pub(super) fn segment_end(&self, at: usize) -> Offset {
-        self.segments
-            .get(at + 1)
-            .map_or(self.end, |segment| segment.base)
-    }
-
-    /// Gives the log up: says so, fails what waits, and ignores what is still in flight.
-    pub(super) fn go_offline(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        file: FilePath,
-        at: Option<u64>,
-        reason: OfflineReason,
-    ) {
-        if matches!(
-            self.state,
-            State::Offline | State::Deleting | State::Deleted
-        ) {
-            return;
-        }
-        self.state = State::Offline;
-        self.pending.clear();
-        self.abandon_side_files(cx);
-        if !self.in_flight.is_empty() {
-            self.in_flight.clear();
-            let fault = match reason {
-                OfflineReason::Fault(fault) => fault,
-                OfflineReason::Damaged | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
-            };
-            cx.events.push(LogEvent::AppendFailed {
-                from: self.written_end,
-                fault,
-            });
-        }
-        self.fail_jobs(cx, ReadError::Offline);
-        cx.events.push(LogEvent::Notice(Event::PartitionOffline {
-            partition: self.partition.clone(),
-            file: file.clone(),
-            at,
-            reason,
-        }));
-        cx.events.push(LogEvent::Offline { file, at, reason });
-    }
-
-    /// Gives the log up because its host gave up the whole log directory.
-    pub fn fail(&mut self, cx: &mut LogContext<'_>, fault: StorageFault) {
-        let dir = self.dir.clone();
-        self.go_offline(cx, dir, None, OfflineReason::Fault(fault));
-    }
-
-    /// Gives the log up after a failed sync, and says that the whole directory is in doubt.
-    pub(super) fn sync_failed(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        path: FilePath,
-        fault: StorageFault,
-    ) {
-        cx.events.push(LogEvent::SyncFailed {
-            path: path.clone(),
-            fault,
-        });
-        self.go_offline(cx, path, None, OfflineReason::Fault(fault));
-    }
-
-    /// Moves the log start and says so.
-    pub(super) fn move_start(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        start: Offset,
-        reason: StartReason,
-    ) {
-        if start <= self.start {
-            return;
-        }
-        self.start = start;
-        if self.epochs.truncate_from_start(start) {
-            self.write_epochs(cx);
-        }
-        cx.events.push(LogEvent::StartMoved { start, reason });
-        cx.events.push(LogEvent::Notice(Event::LogStartMoved {
-            partition: self.partition.clone(),
-            start,
-            reason,
-        }));
+    pub(super) const fn cleaner(&self) -> &Cleaner {
+        &self.cleaner
     }
 }

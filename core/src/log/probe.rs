@@ -1,10 +1,12 @@
-//! What checkers may see of a log.
+//! Read-only queries of a log, for its host and for checkers.
 
-use crate::ids::{Epoch, Offset, TopicPartition};
+use super::{Log, producers::ProducerTable};
+use crate::{
+    ids::{Epoch, Offset, TopicPartition},
+    time::Instant,
+};
 
-use super::machine::{Log, State};
-
-/// A log's state in brief.
+/// A log's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogState {
     /// Nothing was read yet.
@@ -13,13 +15,13 @@ pub enum LogState {
     Opening,
     /// In service.
     Open,
-    /// Given up.
+    /// Out of service after a failure.
     Offline,
     /// Being deleted, or deleted.
     Deleted,
 }
 
-/// A snapshot of what a log holds, for checkers; it costs nothing unless asked for.
+/// A snapshot of a log's offsets, segments and epochs, for checkers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogProbe {
     /// The partition.
@@ -36,57 +38,99 @@ pub struct LogProbe {
     pub flushed: Offset,
     /// Base offset and size of each segment.
     pub segments: Vec<(Offset, u32)>,
-    /// The epoch table.
+    /// The leader epoch cache.
     pub epochs: Vec<(Epoch, Offset)>,
 }
 
 impl Log {
-    /// Returns whether the log is known to have no directory: it is new, and was never opened.
-    pub(crate) const fn is_uncreated(&self) -> bool {
-        matches!(self.state, State::Closed) && self.hint.fresh.is_some() && !self.hint.shared_name
+    /// Returns whether the log can be read and appended to.
+    #[must_use]
+    pub const fn is_open(&self) -> bool {
+        matches!(self.state(), LogState::Open)
     }
 
-    /// Shows what the log holds.
+    /// Returns whether the log went offline.
+    #[must_use]
+    pub const fn is_offline(&self) -> bool {
+        matches!(self.state(), LogState::Offline)
+    }
+
+    /// Returns the log start offset.
+    #[must_use]
+    pub const fn start(&self) -> Offset {
+        self.segments().start()
+    }
+
+    /// Returns the log end offset, which the next record will get.
+    #[must_use]
+    pub const fn end(&self) -> Offset {
+        self.durability().end()
+    }
+
+    /// Returns the offset below which every record is in the page cache.
+    #[must_use]
+    pub const fn written_end(&self) -> Offset {
+        self.durability().written_end()
+    }
+
+    /// Returns the offset below which every record is durable, with its segment's directory entry.
+    #[must_use]
+    pub const fn flushed_end(&self) -> Offset {
+        self.durability().flushed_end()
+    }
+
+    /// Returns the size of all segments.
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        self.segments().iter().map(|it| u64::from(it.size)).sum()
+    }
+
+    /// Returns when [`Log::on_timeout`] is next due.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        let deletion = self.segments().deletion_deadline();
+        deletion.into_iter().chain(self.cleaner().deadline()).min()
+    }
+
+    /// Returns the idempotent producers as of the log end.
+    pub(crate) const fn producers(&self) -> &ProducerTable {
+        self.producer_state().table()
+    }
+
+    pub(crate) const fn tail_cache_bytes(&self) -> usize {
+        self.reader().tail_cache_bytes()
+    }
+
+    /// Returns whether `offset` lies in an earlier segment than `limit`. A read ends with its segment, so it cannot grow any more.
+    pub(crate) fn is_in_earlier_segment(&self, offset: Offset, limit: Offset) -> bool {
+        self.segments().floor(offset) < self.segments().floor(limit)
+    }
+
+    /// Returns a snapshot for checkers.
     #[must_use]
     pub fn probe(&self) -> LogProbe {
         LogProbe {
-            partition: self.partition.clone(),
+            partition: self.partition().clone(),
             state: self.state(),
-            start: self.start,
-            end: self.end,
-            written: self.written_end,
-            flushed: self.flushed_end,
+            start: self.start(),
+            end: self.end(),
+            written: self.written_end(),
+            flushed: self.flushed_end(),
             segments: self
-                .segments
+                .segments()
                 .iter()
                 .map(|segment| (segment.base, segment.size))
                 .collect(),
-            epochs: self.epochs.entries().to_vec(),
+            epochs: self.epochs().entries().to_vec(),
         }
     }
 
-    pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {
-        self.epochs.entries()
-    }
-
-    /// Returns the state in brief.
-    #[must_use]
-    pub const fn state(&self) -> LogState {
-        match self.state {
-            State::Closed => LogState::Closed,
-            State::Opening(_) => LogState::Opening,
-            State::Open => LogState::Open,
-            State::Offline => LogState::Offline,
-            State::Deleting | State::Deleted => LogState::Deleted,
-        }
-    }
-
-    /// Folds what the log holds into one number: equal states have equal numbers on every machine.
+    /// Hashes the state that [`Log::probe`] shows, identically on every machine.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         let mut hash = Fnv::default();
-        hash.add(self.partition.topic.as_str().as_bytes());
-        hash.add(&self.partition.partition.to_be_bytes());
+        hash.add(self.partition().topic.as_str().as_bytes());
+        hash.add(&self.partition().partition.to_be_bytes());
         let state = match self.state() {
             LogState::Closed => 0_u8,
             LogState::Opening => 1,
@@ -95,14 +139,19 @@ impl Log {
             LogState::Deleted => 4,
         };
         hash.add(&[state]);
-        for offset in [self.start, self.end, self.written_end, self.flushed_end] {
+        for offset in [
+            self.start(),
+            self.end(),
+            self.written_end(),
+            self.flushed_end(),
+        ] {
             hash.add(&offset.to_be_bytes());
         }
-        for segment in &self.segments {
+        for segment in self.segments().iter() {
             hash.add(&segment.base.to_be_bytes());
             hash.add(&segment.size.to_be_bytes());
         }
-        for (epoch, start) in self.epochs.entries() {
+        for (epoch, start) in self.epochs().entries() {
             hash.add(&epoch.0.to_be_bytes());
             hash.add(&start.to_be_bytes());
         }
@@ -110,7 +159,7 @@ impl Log {
     }
 }
 
-/// FNV-1a with 64 bits: stable for ever, and nothing a peer could profit from flooding.
+/// 64-bit FNV-1a: stable across releases, and never used where collisions would help a peer.
 #[derive(Debug)]
 pub(super) struct Fnv(u64);
 

@@ -1,141 +1,140 @@
-//! What is deleted from the front: below the log start, over `retention.bytes`, older than `retention.ms`.
+//! Decides which segments to delete: those below the log start, over `retention.bytes`, or older than `retention.ms`.
 //!
-//! Age is judged by a segment's largest timestamp, as in Kafka. A record from the future therefore keeps its segment, and
-//! those after it, until its time has come plus the retention: `message.timestamp.after.max.ms` bounds how far that can
-//! be, and [`Event::FutureTimestamp`](crate::event::Event) names the offender.
+//! As in Kafka, a segment's age is that of its largest timestamp, so a record from the future retains its segment and all later
+//! ones. `message.timestamp.after.max.ms` bounds that, and [`Event::FutureTimestamp`] reports it.
 
-use bytes::Bytes;
-
+use super::{Log, LogContext, LogEvent, folder_name, write_times::LastRecord};
 use crate::{
     batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
-    ids::Offset,
+    ids::{Offset, Uuid},
     planted::Planted,
-    storage::StorageFault,
     time::Timestamp,
 };
 
-use super::{
-    event::{LogContext, LogEvent},
-    job::Job,
-    machine::{Log, State},
-    write_times::LastRecord,
-};
-
-/// A retention run that waits for a segment's largest timestamp.
+/// The arguments of [`Log::apply_retention`].
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RetentionRun {
+pub(super) struct RetentionCheck {
     now: Timestamp,
     high_watermark: Offset,
-    is_reading: bool,
 }
 
 impl Log {
-    /// Moves the log start: records below `offset` are gone from now on, whole segments of them are deleted. Nothing
-    /// happens when the start is already there; the caller has checked the high watermark and made the start durable.
+    /// Advances the log start to `offset` and deletes the segments below it. The caller has checked the high watermark and
+    /// made the new start durable.
     pub fn delete_before(&mut self, cx: &mut LogContext<'_>, offset: Offset, reason: StartReason) {
-        if !matches!(self.state, State::Open) || offset <= self.start || offset > self.written_end {
+        if !self.is_open() || offset <= self.start() || offset > self.written_end() {
             return;
         }
-        self.move_start(cx, offset, reason);
+        let (mut w, start) = (self.writer(cx), offset);
+        w.segments.advance_start(start);
+        w.epochs
+            .truncate_from_start(&mut w.env, start..w.durability.end());
+        w.env.events.push(LogEvent::StartMoved { start, reason });
+        let partition = w.env.partition.clone();
+        w.env.emit(Event::LogStartMoved {
+            partition,
+            start,
+            reason,
+        });
         self.delete_below_start(cx);
     }
 
-    /// Finds what retention no longer keeps, never at or past the high watermark, and says so with
-    /// [`LogEvent::RetentionDue`]. May take a while when largest
-    /// timestamps must be read first; a run that is under way takes over these arguments.
+    /// Deletes the whole log in any state: its directory is renamed to `<topic>-<partition>.<id>-delete`, then removed after
+    /// `file.delete.delay.ms`. [`LogEvent::Deleted`] follows.
+    ///
+    /// The host removes any such directory that it finds at startup.
+    pub fn delete(&mut self, cx: &mut LogContext<'_>) {
+        let id = self.topic_id().unwrap_or(Uuid::ZERO);
+        let name = folder_name(self.partition(), id, "delete");
+        self.unlink_to(cx, self.dir().parent().join(&name));
+    }
+
+    /// Runs the deletions and cleaner steps that are due.
+    pub fn on_timeout(&mut self, cx: &mut LogContext<'_>) {
+        let mut w = self.writer(cx);
+        w.segments
+            .run_due_deletions(&mut w.env, w.durability, w.producers);
+        self.poll_cleaner(cx);
+    }
+
+    /// Emits [`LogEvent::RetentionDue`] if segments below the high watermark have expired. The check may first have to read
+    /// largest timestamps; one that is under way continues with these arguments.
     pub fn apply_retention(
         &mut self,
         cx: &mut LogContext<'_>,
         now: Timestamp,
         high_watermark: Offset,
     ) {
-        if !matches!(self.state, State::Open) {
-            return;
-        }
-        let is_reading = self.retention.is_some_and(|run| run.is_reading);
-        self.retention = Some(RetentionRun {
+        let check = RetentionCheck {
             now,
             high_watermark,
-            is_reading,
-        });
-        if !is_reading {
+        };
+        if self.is_open() && !self.source(cx).0.queue_retention(check) {
             self.resume_retention(cx);
         }
     }
 
-    /// Goes on with a retention run, if there is one.
     pub(super) fn resume_retention(&mut self, cx: &mut LogContext<'_>) {
-        let Some(run) = self.retention.take() else {
+        let Some(check) = self.source(cx).0.take_retention() else {
             return;
         };
         self.delete_below_start(cx);
-        if !self.config.delete || cx.planted.has(Planted::B110) {
+        if !self.config().delete || cx.planted.has(Planted::B110) {
             return;
         }
-        self.retire_by_size(cx, run);
-        self.retire_by_time(cx, run);
+        self.expire(cx, self.count_oversize(check), StartReason::RetentionSize);
+        self.expire_by_time(cx, check);
         self.save_write_times(cx);
     }
 
-    pub(super) fn on_retention(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        base: Offset,
-        result: Result<Bytes, StorageFault>,
-    ) {
-        if let Some(run) = &mut self.retention {
-            run.is_reading = false;
-        }
-        if result.is_ok_and(|bytes| self.take_max(base, &bytes)) {
-            self.resume_retention(cx);
-        } else {
-            // Goes on once the indexes are built.
-            self.rebuild(cx, base);
-        }
-    }
-
     pub(super) fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
-        if self.has_cleaner_pass() {
+        if self.cleaner().has_pass() {
             // The end of the pass calls this again.
             return;
         }
-        let mut count = 0;
-        while count < self.segments.len() && self.segment_end(count) <= self.start {
-            count += 1;
-        }
-        self.delete_front(cx, count);
-    }
-
-    fn retire_by_size(&self, cx: &mut LogContext<'_>, run: RetentionRun) {
-        let Ok(keep) = u64::try_from(self.config.retention_bytes) else {
-            return;
-        };
-        let Some(mut over) = self.size_bytes().checked_sub(keep) else {
-            return;
-        };
-        let mut count = 0;
-        while let Some(segment) = self.segments.get(count)
-            && self.is_deletable(count, run)
-            && let Some(left) = over.checked_sub(u64::from(segment.size))
+        let mut w = self.writer(cx);
+        if let Some(id) = w
+            .segments
+            .delete_below_start(&mut w.env, w.durability, w.producers)
         {
-            over = left;
-            count += 1;
+            w.reader.on_segments_deleted(w.segments[0].base);
+            self.poll_producers(cx);
+            let mut w = self.writer(cx);
+            w.segments
+                .advance_deletion(&mut w.env, w.durability, w.producers, id);
         }
-        self.retire(cx, count, StartReason::RetentionSize);
     }
 
-    fn retire_by_time(&mut self, cx: &mut LogContext<'_>, run: RetentionRun) {
-        let retention = self.config.retention_ms;
+    /// Returns how many segments can go while the log stays at or above `retention.bytes`.
+    fn count_oversize(&self, check: RetentionCheck) -> usize {
+        let Ok(limit) = u64::try_from(self.config().retention_bytes) else {
+            return 0;
+        };
+        let mut size = self.size_bytes();
+        let oversize = self
+            .segments()
+            .iter()
+            .enumerate()
+            .take_while(|(at, segment)| {
+                size -= u64::from(segment.size);
+                size >= limit && self.is_deletable(*at, check)
+            });
+        oversize.count()
+    }
+
+    fn expire_by_time(&mut self, cx: &mut LogContext<'_>, check: RetentionCheck) {
+        let (retention, now) = (self.config().retention_ms, check.now.as_millis());
         if retention < 0 {
             return;
         }
-        let now = run.now.as_millis();
         let mut count = 0;
-        while count < self.segments.len() && self.is_deletable(count, run) {
-            let segment = &self.segments[count];
+        while count < self.segments().len() && self.is_deletable(count, check) {
+            let segment = &self.segments()[count];
             let Some(max) = segment.max_timestamp() else {
-                self.read_max(cx, count, run);
+                self.run_reader(cx, |reader, src| {
+                    reader.suspend_retention(src, check, count)
+                });
                 break;
             };
             let largest = max.timestamp.max(segment.found_max.unwrap_or(-1));
@@ -146,7 +145,7 @@ impl Log {
             };
             if newest > now {
                 cx.events.push(LogEvent::Notice(Event::FutureTimestamp {
-                    partition: self.partition.clone(),
+                    partition: self.partition().clone(),
                     offset: max.offset,
                     timestamp: newest,
                 }));
@@ -154,89 +153,65 @@ impl Log {
             if now.saturating_sub(newest) <= retention && !cx.planted.has(Planted::B101) {
                 break;
             }
-            // The time index has no checksum, so it alone cannot condemn a segment.
+            // The time index has no checksum, so the batches must confirm it before a deletion.
             if segment.found_max.is_none() {
-                self.retention = Some(RetentionRun {
-                    is_reading: false,
-                    ..run
+                let base = segment.base;
+                self.expire(cx, count, StartReason::RetentionTime);
+                return self.run_reader(cx, |reader, src| {
+                    reader.queue_retention(check);
+                    reader.scan_timestamps(src, base)
                 });
-                self.retire(cx, count, StartReason::RetentionTime);
-                return self.scan_timestamps(cx, self.segments[count].base);
             }
             count += 1;
         }
-        self.retire(cx, count, StartReason::RetentionTime);
+        self.expire(cx, count, StartReason::RetentionTime);
+    }
+
+    /// Records at or above the high watermark stay, and so does an empty active segment.
+    fn is_deletable(&self, at: usize, check: RetentionCheck) -> bool {
+        let is_empty_active = at + 1 == self.segments().len() && self.segments()[at].size == 0;
+        self.segments().end_of(at, self.end()) <= check.high_watermark && !is_empty_active
+    }
+
+    /// Reports that the first `count` segments have expired. The host checkpoints the new log start before it takes effect,
+    /// so that a power loss cannot lower a start that consumers have seen.
+    fn expire(&self, cx: &mut LogContext<'_>, count: usize, reason: StartReason) {
+        let start = count
+            .checked_sub(1)
+            .map(|last| self.segments().end_of(last, self.end()));
+        if let Some(start) = start.filter(|start| *start > self.start()) {
+            cx.events.push(LogEvent::RetentionDue { start, reason });
+        }
     }
 
     fn last_record(&self, at: usize) -> LastRecord {
-        let offset = self.segment_end(at) - 1;
-        (
-            offset,
-            self.epochs.epoch_for(offset).unwrap_or(NO_LEADER_EPOCH),
-        )
+        let offset = self.segments().end_of(at, self.end()) - 1;
+        let epoch = self.epochs().epoch_for(offset);
+        (offset, epoch.unwrap_or(NO_LEADER_EPOCH))
     }
 
     /// Returns the time of a segment's last write, or a later time if that is unknown.
     pub(super) fn last_write_ms(&self, at: usize) -> i64 {
-        let segment = &self.segments[at];
+        let segment = &self.segments()[at];
         segment
             .last_write
             .map(Timestamp::as_millis)
-            .or_else(|| self.write_times.get(self.last_record(at)))
+            .or_else(|| self.write_times().get(self.last_record(at)))
             .unwrap_or_else(|| segment.created.as_millis())
     }
 
     /// Persists the last write time of each segment without record timestamps.
     pub(super) fn save_write_times(&mut self, cx: &mut LogContext<'_>) {
-        let lacks_timestamps = |at: &usize| match self.segments[*at].max_timestamp() {
-            Some(max) => max.timestamp < 0 && self.segments[*at].size > 0,
-            None => self.write_times.get(self.last_record(*at)).is_some(),
+        let segments = self.segments();
+        let lacks_timestamps = |at: &usize| match segments[*at].max_timestamp() {
+            Some(max) => max.timestamp < 0 && segments[*at].size > 0,
+            None => self.write_times().get(self.last_record(*at)).is_some(),
         };
-        let times = (0..self.segments.len())
+        let times = (0..segments.len())
             .filter(lacks_timestamps)
             .map(|at| (self.last_record(at), self.last_write_ms(at)))
             .collect();
-        let (_, write_times, mut io) = self.side_files(cx);
-        write_times.save(&mut io, times);
-    }
-
-    fn read_max(&mut self, cx: &mut LogContext<'_>, at: usize, run: RetentionRun) {
-        let base = self.segments[at].base;
-        let op = self.max_read(cx, at);
-        self.retention = Some(RetentionRun {
-            is_reading: true,
-            ..run
-        });
-        match op {
-            Some(op) => {
-                let id = self.new_job();
-                self.wait_for(cx, id, Job::Retention(base), op);
-            }
-            None => {
-                self.retention = Some(RetentionRun {
-                    is_reading: false,
-                    ..run
-                });
-                self.rebuild(cx, base);
-            }
-        }
-    }
-
-    /// Nothing at or past the high watermark goes, and an empty active segment stays.
-    fn is_deletable(&self, at: usize, run: RetentionRun) -> bool {
-        let is_last = at + 1 == self.segments.len();
-        self.segment_end(at) <= run.high_watermark && !(is_last && self.segments[at].size == 0)
-    }
-
-    /// Says that the first `count` segments may go. A start that readers saw must not come back after a power loss, so
-    /// the host makes it durable first.
-    fn retire(&self, cx: &mut LogContext<'_>, count: usize, reason: StartReason) {
-        let Some(last) = count.checked_sub(1) else {
-            return;
-        };
-        let start = self.segment_end(last);
-        if start > self.start {
-            cx.events.push(LogEvent::RetentionDue { start, reason });
-        }
+        let mut side = self.side_files(cx);
+        side.write_times.save(&mut side.io, times);
     }
 }

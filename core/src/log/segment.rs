@@ -2,37 +2,46 @@
 
 use crate::{
     ids::Offset,
-    storage::{FileId, FilePath, Generation},
+    storage::{FileId, FilePath, Generation, SyncTarget},
     time::Timestamp,
 };
 
 use super::{
-    in_hand::InHand,
-    memory_index::{MaxTimestamp, MemoryIndex},
+    config::LogConfig,
+    memory_index::{MaxTimestamp, MemoryIndex, NewBatch},
+    offset_index::OFFSET_ENTRY_BYTES,
+    scan::BatchFacts,
+    time_index::TIME_ENTRY_BYTES,
+    verified::Verified,
 };
 
 /// Which of a segment's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FileKind {
-    /// `.log`
     Log,
-    /// `.index`
     OffsetIndex,
-    /// `.timeindex`
     TimeIndex,
 }
 
 impl FileKind {
-    /// All files of a segment.
     pub(super) const ALL: [Self; 3] = [Self::Log, Self::OffsetIndex, Self::TimeIndex];
 
-    /// Returns the file name's ending.
     pub(super) const fn suffix(self) -> &'static str {
         match self {
             Self::Log => ".log",
             Self::OffsetIndex => ".index",
             Self::TimeIndex => ".timeindex",
         }
+    }
+
+    /// Returns the size of an entry of this index.
+    pub(super) fn entry_bytes(self) -> u32 {
+        let bytes = match self {
+            Self::Log => unreachable!("batches vary in size"),
+            Self::OffsetIndex => OFFSET_ENTRY_BYTES,
+            Self::TimeIndex => TIME_ENTRY_BYTES,
+        };
+        u32::try_from(bytes).expect("an entry is small")
     }
 }
 
@@ -41,7 +50,7 @@ pub(super) fn file_name(base: Offset, kind: FileKind) -> String {
     format!("{base:020}{}", kind.suffix())
 }
 
-/// Reads a file name: base offset and what follows the 20 digits.
+/// Splits a file name into its base offset and suffix.
 pub(super) fn parse_name(name: &str) -> Option<(Offset, &str)> {
     let (digits, suffix) = name.split_at_checked(20)?;
     if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
@@ -50,7 +59,7 @@ pub(super) fn parse_name(name: &str) -> Option<(Offset, &str)> {
     Some((digits.parse().ok()?, suffix))
 }
 
-/// Returns whether an entry is a file that a log writes when it is created: a segment's, or one of the two beside them.
+/// Returns whether an entry is a segment file, `partition.metadata` or the leader epoch checkpoint.
 pub(crate) fn is_log_file(entry: &crate::storage::DirEntry) -> bool {
     let is_kind = |suffix| FileKind::ALL.iter().any(|kind| kind.suffix() == suffix);
     let name = entry.name.as_str();
@@ -58,7 +67,7 @@ pub(crate) fn is_log_file(entry: &crate::storage::DirEntry) -> bool {
         && (parse_name(name).is_some_and(|(_, suffix)| is_kind(suffix))
             || [
                 super::partition_metadata::FILE_NAME,
-                super::epoch_file::EPOCH_FILE,
+                super::epochs::EPOCH_FILE,
             ]
             .contains(&name))
 }
@@ -66,16 +75,22 @@ pub(crate) fn is_log_file(entry: &crate::storage::DirEntry) -> bool {
 /// An open file of a segment.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Handle {
-    /// The file, once its opening was submitted.
+    /// Set once its open was submitted.
     pub(super) id: Option<FileId>,
     /// How often it was truncated.
     pub(super) generation: Generation,
 }
 
 impl Handle {
-    /// Voids what was promised of the bytes so far.
-    pub(super) const fn bump(&mut self) {
+    /// Invalidates the file ranges and writes issued so far; returns the new generation.
+    pub(super) const fn bump(&mut self) -> u32 {
         self.generation = Generation(self.generation.0.wrapping_add(1));
+        self.generation.0
+    }
+
+    pub(super) fn sync_target(&self) -> Option<SyncTarget> {
+        let generation = self.generation;
+        self.id.map(|file| SyncTarget { file, generation })
     }
 }
 
@@ -85,13 +100,8 @@ pub(super) enum Indexes {
     /// In memory, and partly in the files.
     Memory(Box<MemoryIndex>),
     /// Only in the files, with this many entries.
-    Files {
-        /// Entries of the offset index.
-        offsets: u32,
-        /// Entries of the time index.
-        times: u32,
-    },
-    /// Missing or wrong: to be built from the log before the next use.
+    Files { offsets: u32, times: u32 },
+    /// Missing or corrupt: rebuilt from the batches before the next use.
     Broken,
 }
 
@@ -107,13 +117,12 @@ pub(super) struct Segment {
     pub(super) size: u32,
     /// Bytes known to be in the page cache, without gaps.
     pub(super) written: u32,
-    /// Which of them need not be checked before they are served.
-    pub(super) in_hand: InHand,
+    pub(super) verified: Verified,
     /// Wall time of creation, or of opening.
     pub(super) created: Timestamp,
     /// Wall time of the last append since the log was opened.
     pub(super) last_write: Option<Timestamp>,
-    /// Largest timestamp of the first batch: what `segment.ms` counts from.
+    /// Largest timestamp of the first batch, from which `segment.ms` counts.
     pub(super) first_timestamp: Option<i64>,
     /// The largest timestamp, once known.
     pub(super) max: Option<MaxTimestamp>,
@@ -123,7 +132,6 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Makes an empty segment.
     pub(super) fn new(base: Offset, created: Timestamp) -> Self {
         Self {
             base,
@@ -132,7 +140,7 @@ impl Segment {
             time_index: Handle::default(),
             size: 0,
             written: 0,
-            in_hand: InHand::of_new(),
+            verified: Verified::ALL,
             created,
             last_write: None,
             first_timestamp: None,
@@ -142,7 +150,6 @@ impl Segment {
         }
     }
 
-    /// Returns the handle of one of its files.
     pub(super) const fn handle(&self, kind: FileKind) -> &Handle {
         match kind {
             FileKind::Log => &self.log,
@@ -151,7 +158,6 @@ impl Segment {
         }
     }
 
-    /// Returns the handle of one of its files, to change it.
     pub(super) const fn handle_mut(&mut self, kind: FileKind) -> &mut Handle {
         match kind {
             FileKind::Log => &mut self.log,
@@ -160,7 +166,12 @@ impl Segment {
         }
     }
 
-    /// Returns the path of one of its files.
+    pub(super) fn open_files(&self) -> impl Iterator<Item = FileId> {
+        FileKind::ALL
+            .into_iter()
+            .filter_map(|kind| self.handle(kind).id)
+    }
+
     pub(super) fn path(&self, dir: &FilePath, kind: FileKind) -> FilePath {
         dir.join(&file_name(self.base, kind))
     }
@@ -181,7 +192,7 @@ impl Segment {
         }
     }
 
-    /// Lets go of the indexes in memory when their files hold all of them, durably; false when they do not.
+    /// Frees the in-memory indexes if their files are complete and durable; returns whether it did.
     pub(super) fn release_index(&mut self) -> bool {
         let Some(index) = self.memory() else {
             return false;
@@ -201,13 +212,27 @@ impl Segment {
         true
     }
 
-    /// Returns the indexes while they are in memory, to change them.
     pub(super) fn memory_mut(&mut self) -> Option<&mut MemoryIndex> {
         match &mut self.indexes {
             Indexes::Memory(index) => Some(index),
             Indexes::Files { .. } | Indexes::Broken => None,
         }
     }
+}
+
+pub(super) fn index_batch(
+    index: &mut MemoryIndex,
+    facts: &BatchFacts,
+    position: u32,
+    config: &LogConfig,
+) {
+    let batch = NewBatch {
+        last: facts.last,
+        position,
+        size: facts.size,
+        max_timestamp: facts.max_timestamp,
+    };
+    index.on_batch(batch, config.index_interval_bytes);
 }
 
 #[cfg(test)]

@@ -1,10 +1,9 @@
-//! Connects the log to the two components that keep their own files in its directory: [`Producers`] and [`WriteTimes`].
+//! Connects the log to the components that manage their own files: [`Producers`], [`WriteTimes`] and [`Cleaner`].
+
+use bytes::Bytes;
 
 use super::{
-    event::{LogContext, LogEvent},
-    machine::{Log, Pending},
-    producers::Producers,
-    segment::Segment,
+    Log, LogContext, LogEvent, cleaner::Cleaner, producers::Producers, segment::Segment,
     write_times::WriteTimes,
 };
 use crate::{
@@ -12,10 +11,18 @@ use crate::{
     ids::TopicPartition,
     planted::PlantedSet,
     storage::{
-        AtomicFile, Completion, FaultKind, FileOp, FilePath, OpId, Owner, StorageFault,
+        AtomicFile, Completion, DirEntry, FaultKind, FileOp, FilePath, OpId, Owner, StorageFault,
         StorageQueue,
     },
 };
+
+/// Those components, borrowed for one step.
+pub(super) struct SideFiles<'a> {
+    pub(super) io: Io<'a>,
+    pub(super) producers: &'a mut Producers,
+    pub(super) write_times: &'a mut WriteTimes,
+    pub(super) cleaner: &'a mut Cleaner,
+}
 
 /// A component's view of its log.
 pub(super) struct Io<'a> {
@@ -27,7 +34,7 @@ pub(super) struct Io<'a> {
     pub(super) is_compacted: bool,
     pub(super) now_ms: i64,
     pub(super) planted: PlantedSet,
-    events: &'a mut Vec<LogEvent>,
+    pub(super) events: &'a mut Vec<LogEvent>,
 }
 
 /// An error that takes the log offline.
@@ -39,6 +46,38 @@ pub(super) enum Failure {
     Corrupt(FilePath, u64),
     /// The records after this position of a segment are missing.
     Missing(FilePath, u64),
+    /// Any reason, with the position if it is known.
+    Offline(FilePath, Option<u64>, OfflineReason),
+}
+
+impl Failure {
+    /// Reports a failed fsync to the host, and returns the file, position and reason.
+    pub(super) fn report(
+        self,
+        events: &mut Vec<LogEvent>,
+    ) -> (FilePath, Option<u64>, OfflineReason) {
+        match self {
+            Self::Sync(path, fault) => {
+                events.push(LogEvent::SyncFailed {
+                    path: path.clone(),
+                    fault,
+                });
+                (path, None, OfflineReason::Fault(fault))
+            }
+            Self::Fault(path, fault) => (path, None, OfflineReason::Fault(fault)),
+            Self::Corrupt(path, at) => (path, Some(at), OfflineReason::Damaged),
+            Self::Missing(path, at) => (path, Some(at), OfflineReason::Missing),
+            Self::Offline(path, at, reason) => (path, at, reason),
+        }
+    }
+}
+
+/// Classifies a failed operation on a file that must exist.
+pub(super) const fn offline_reason(fault: StorageFault) -> OfflineReason {
+    match fault.kind {
+        FaultKind::NotFound => OfflineReason::Missing,
+        FaultKind::NoSpace | FaultKind::Denied | FaultKind::Io => OfflineReason::Fault(fault),
+    }
 }
 
 /// The progress of an [`AtomicFile`].
@@ -72,79 +111,59 @@ impl Io<'_> {
     }
 }
 
-impl Log {
-    pub(super) fn side_files<'a>(
-        &'a mut self,
-        cx: &'a mut LogContext<'_>,
-    ) -> (&'a mut Producers, &'a mut WriteTimes, Io<'a>) {
-        let io = Io {
-            storage: cx.storage,
-            owner: self.owner,
-            dir: &self.dir,
-            partition: &self.partition,
-            segments: &self.segments,
-            is_compacted: self.may_have_gaps(),
-            now_ms: cx.now.wall.as_millis(),
-            planted: cx.planted,
-            events: cx.events,
-        };
-        (&mut self.producers, &mut self.write_times, io)
+impl SideFiles<'_> {
+    pub(super) fn load(&mut self, listing: &[DirEntry], cleaner_checkpoint: Option<Bytes>) {
+        self.producers.on_listing(listing);
+        self.write_times.on_listing(&mut self.io, listing);
+        if let Some(content) = cleaner_checkpoint {
+            self.cleaner.load(&content);
+        }
     }
+}
 
+impl Log {
     /// Lets the producer state submit its file operations, and resumes deletions that waited for a snapshot.
     pub(super) fn poll_producers(&mut self, cx: &mut LogContext<'_>) {
         // A replay opens segments by name.
-        let must_wait = self.producers.is_loading() && self.is_swapping();
-        if self.producers.is_used() && !self.is_offline() && !must_wait {
-            let written_end = self.written_end;
-            let (producers, _, mut io) = self.side_files(cx);
-            producers.poll(&mut io, written_end);
-            self.resume_deletions(cx);
+        let must_wait = self.producer_state().is_loading() && self.is_swapping();
+        if self.producer_state().is_used() && !self.is_offline() && !must_wait {
+            let written_end = self.written_end();
+            let mut side = self.side_files(cx);
+            side.producers.poll(&mut side.io, written_end);
+            let mut w = self.writer(cx);
+            w.segments
+                .resume_deletions(&mut w.env, w.durability, w.producers);
         }
     }
 
-    pub(super) fn on_side_file(&mut self, cx: &mut LogContext<'_>, completion: Completion) {
-        let (producers, write_times, mut io) = self.side_files(cx);
-        let was_loading = producers.is_loading();
-        let result = if producers.awaits(completion.id) {
-            producers.on_completion(&mut io, completion)
+    pub(super) fn on_side_file(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        completion: Completion,
+    ) -> Result<(), Failure> {
+        let mut side = self.side_files(cx);
+        let was_loading = side.producers.is_loading();
+        if side.producers.awaits(completion.id) {
+            side.producers.on_completion(&mut side.io, completion)?;
         } else {
-            write_times.on_completion(&mut io, completion)
-        };
-        match result {
-            Ok(()) => {
-                self.poll_producers(cx);
-                if was_loading {
-                    self.finish_if_loaded(cx);
-                }
-                self.poll_close(cx);
-            }
-            Err(failure) => self.on_failure(cx, failure),
+            side.write_times.on_completion(&mut side.io, completion)?;
         }
-    }
-
-    pub(super) fn on_failure(&mut self, cx: &mut LogContext<'_>, failure: Failure) {
-        match failure {
-            Failure::Sync(path, fault) => self.sync_failed(cx, path, fault),
-            Failure::Fault(path, fault) => {
-                self.go_offline(cx, path, None, OfflineReason::Fault(fault))
-            }
-            Failure::Corrupt(path, at) => {
-                self.go_offline(cx, path, Some(at), OfflineReason::Damaged)
-            }
-            Failure::Missing(path, at) => {
-                self.go_offline(cx, path, Some(at), OfflineReason::Missing)
-            }
+        self.poll_producers(cx);
+        if was_loading {
+            self.maybe_finish_recovery(cx);
         }
+        self.poll_close(cx);
+        Ok(())
     }
 
     pub(super) fn abandon_side_files(&mut self, cx: &mut LogContext<'_>) {
-        let files = self.producers.abandon().into_iter().flatten();
+        let side = self.side_files(cx);
+        let files = side.producers.abandon().into_iter().flatten();
         for file in files
-            .chain(self.write_times.abandon())
-            .chain(self.cleaner.abandon())
+            .chain(side.write_times.abandon())
+            .chain(side.cleaner.abandon())
         {
-            self.submit(cx.storage, FileOp::Close { file }, Pending::Ignored);
+            self.writer(cx).env.close(file);
         }
     }
 }

@@ -125,7 +125,7 @@ impl Filter {
         }
         // Followers and recovery derive the leader epochs' offsets from the batches.
         let ends_epoch =
-            log.epochs.epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start;
+            log.epochs().epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start();
         match fate {
             Fate::Remove if is_last || ends_epoch => Fate::Replace(Batch::emptied(header, false)),
             Fate::Keep | Fate::Replace(_)
@@ -151,11 +151,11 @@ impl Filter {
         let is_marker = header.attributes().is_control();
         let may_expire = facts.last < self.dirty.end && !self.saw_opaque;
         let mut horizon = header.delete_horizon();
-        if log.planted.has(Planted::B51) {
+        if log.planted().has(Planted::B51) {
             horizon = Some(facts.max_timestamp.saturating_add(self.delete_retention_ms));
         }
         let is_expired = may_expire
-            && log.cleaner.is_fully_replicated
+            && log.cleaner().is_fully_replicated
             && horizon.is_some_and(|horizon| horizon <= now_ms)
             && (!is_marker || log.may_remove_abort_marker(facts.base));
         let mut has_expiring = false;
@@ -208,7 +208,7 @@ impl Filter {
 
 fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
     let is_forgotten = |marker: Offset| {
-        log.planted.has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
+        log.planted().has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
     };
     header.attributes().is_transactional()
         && log

@@ -24,7 +24,7 @@ use self::{
     pass::{Pass, Status},
 };
 pub(crate) use self::{offset_map::MapBudget, removals::Removals};
-use super::{Log, LogContext, job::Job, machine::Pending, segment::Segment, side_files::Io};
+use super::{Log, LogContext, env::Pending, read::Next, segment::Segment, side_files::Failure};
 use crate::{
     batch::NO_LEADER_EPOCH,
     config,
@@ -55,6 +55,18 @@ pub(super) struct Cleaner {
 }
 
 impl Cleaner {
+    pub(super) fn load(&mut self, checkpoint: &[u8]) {
+        self.checkpoint = Checkpoint::load(checkpoint);
+    }
+
+    pub(super) const fn has_pass(&self) -> bool {
+        self.pass.is_some()
+    }
+
+    const fn count_removing_swap(&mut self) {
+        self.removing_swaps = self.removing_swaps.wrapping_add(1);
+    }
+
     pub(super) const fn is_idle(&self) -> bool {
         self.pass.is_none() && self.checkpoint.is_idle()
     }
@@ -103,49 +115,52 @@ impl Log {
         budget: MapBudget,
         secret: impl FnOnce() -> [u8; 16],
     ) {
-        if !self.config.compact || !self.is_appendable() || !self.cleaner.is_idle() {
+        if !self.config().compact || !self.is_appendable() || !self.cleaner().is_idle() {
             return;
         }
         let now_ms = cx.now.wall.as_millis();
-        if self
-            .segments
+        let mut w = self.writer(cx);
+        if w.segments
             .last()
             .is_some_and(|active| selection::is_overdue(active, config, now_ms))
         {
-            self.seal(cx, self.segments.len() - 1);
-            self.create_segment(cx, self.end);
+            w.segments.roll(&mut w.env, w.producers, w.durability.end());
             self.poll_producers(cx);
         }
-        self.release_indexes();
+        let w = self.writer(cx);
+        w.segments.release_indexes(w.durability);
         if config.min_compaction_lag_ms > 0 {
             self.read_dirty_timestamps(cx);
         }
         let stable = self.last_stable_offset(high_watermark);
         if let Some(dirty) = selection::dirty_range(self, config, stable, now_ms) {
             self.allow_gaps(cx);
-            let first = self.segment_index(dirty.start).unwrap_or(0);
+            let first = self.segments().floor(dirty.start).unwrap_or(0);
             let keys_max = usize::try_from(dirty.end - dirty.start).unwrap_or(usize::MAX);
             let map = OffsetMap::new(budget, keys_max, &secret());
             let filter = Filter::new(map, dirty, config.delete_retention_ms);
-            self.cleaner.pass = Some(Box::new(Pass::new(self, filter, first)));
+            self.cleaner_mut().pass = Some(Box::new(Pass::new(self, filter, first)));
             self.poll_cleaner(cx);
         }
     }
 
     /// Loads the largest timestamps that the next check needs, the way retention does.
     fn read_dirty_timestamps(&mut self, cx: &mut LogContext<'_>) {
-        let dirty = self.segment_index(self.first_dirty_offset()).unwrap_or(0)..self.segments.len();
-        let mut unknown: Vec<usize> = dirty
-            .filter(|at| self.segments[*at].max_timestamp().is_none())
+        let segments = self.segments();
+        let first = segments.floor(self.first_dirty_offset()).unwrap_or(0);
+        let unknown: Vec<(usize, Offset)> = (first..segments.len())
+            .filter(|at| segments[*at].max_timestamp().is_none())
+            .map(|at| (at, segments[at].base))
+            .take(TIMESTAMP_READS_MAX)
             .collect();
-        unknown.truncate(TIMESTAMP_READS_MAX);
-        for at in unknown {
-            let (id, base) = (self.new_job(), self.segments[at].base);
-            match self.max_read(cx, at) {
-                Some(read) => self.wait_for(cx, id, Job::Retention(base), read),
-                None => return self.rebuild(cx, base),
+        self.run_reader(cx, |reader, src| {
+            for (at, base) in unknown {
+                if !reader.load_max_timestamp(src, at) {
+                    return reader.rebuild_index(src, base);
+                }
             }
-        }
+            Next::Nothing
+        });
     }
 
     pub(crate) fn first_dirty_offset(&self) -> Offset {
@@ -154,73 +169,63 @@ impl Log {
 
     /// Returns whether a pass is running or writing its checkpoint.
     pub(crate) const fn is_compacting(&self) -> bool {
-        !self.cleaner.is_idle()
+        !self.cleaner().is_idle()
     }
 
     /// Returns whether segment files are being renamed. Nothing may open or remove a sealed segment by name meanwhile.
     pub(crate) fn is_swapping(&self) -> bool {
-        self.cleaner
+        self.cleaner()
             .pass
             .as_ref()
             .is_some_and(|pass| pass.is_swapping())
     }
 
     pub(crate) const fn set_fully_replicated(&mut self, is_fully_replicated: bool) {
-        self.cleaner.is_fully_replicated = is_fully_replicated;
+        self.cleaner_mut().is_fully_replicated = is_fully_replicated;
     }
 
     pub(crate) fn may_have_gaps(&self) -> bool {
-        self.config.compact || self.cleaner.checkpoint.exists()
+        self.config().compact || self.cleaner().checkpoint.exists()
     }
 
     /// Records on disk that the log may have offset gaps; returns whether that is durable yet.
     pub(crate) fn allow_gaps(&mut self, cx: &mut LogContext<'_>) -> bool {
-        self.with_checkpoint(cx, |checkpoint, io| {
-            if !checkpoint.exists() && checkpoint.is_idle() {
-                checkpoint.save(io, None);
-            }
-            checkpoint.exists()
-        })
+        let checkpoint = &self.cleaner().checkpoint;
+        if !checkpoint.exists() && checkpoint.is_idle() {
+            self.save_cleaner_checkpoint(cx, None);
+        }
+        self.cleaner().checkpoint.exists()
     }
 
     /// Returns a lower bound of the log end after a truncation to `offset`, which may lie in a gap.
     pub(crate) fn end_after_truncation(&self, offset: Offset) -> Offset {
         let at = self
-            .segment_index(offset)
-            .filter(|_| self.cleaner.checkpoint.exists());
-        at.map_or(offset, |at| self.segments[at].base)
+            .segments()
+            .floor(offset)
+            .filter(|_| self.cleaner().checkpoint.exists());
+        at.map_or(offset, |at| self.segments()[at].base)
     }
 
-    fn with_checkpoint<T>(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        call: impl FnOnce(&mut Checkpoint, &mut Io<'_>) -> T,
-    ) -> T {
-        let mut checkpoint = std::mem::take(&mut self.cleaner.checkpoint);
-        let result = call(&mut checkpoint, &mut self.side_files(cx).2);
-        self.cleaner.checkpoint = checkpoint;
-        result
-    }
-
-    pub(super) fn load_cleaner(&mut self, checkpoint: &[u8]) {
-        self.cleaner.checkpoint = Checkpoint::load(checkpoint);
+    fn save_cleaner_checkpoint(&mut self, cx: &mut LogContext<'_>, progress: Option<Progress>) {
+        let mut side = self.side_files(cx);
+        side.cleaner.checkpoint.save(&mut side.io, progress);
     }
 
     pub(super) fn truncate_cleaner(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
         assert!(!self.is_swapping(), "truncation waits for a swap");
-        self.cleaner.cancel();
-        if self.cleaner.checkpoint.exists() {
-            self.known.clear();
-            let progress = self.cleaner.checkpoint.progress();
+        self.cleaner_mut().cancel();
+        if self.cleaner().checkpoint.exists() {
+            self.source(cx).0.clear_resume_points();
+            let progress = self.cleaner().checkpoint.progress();
             let is_outdated = progress
                 .is_none_or(|progress| progress.first_dirty > self.end_after_truncation(offset));
             // An empty log keeps the offset that it has just inherited for its first batches.
-            let lowers_removal_offset = self.start < self.end && offset < self.removals().end;
+            let lowers_removal_offset = self.start() < self.end() && offset < self.removals().end;
             if lowers_removal_offset {
-                self.cleaner.checkpoint.limit_removal_offset(offset);
+                self.cleaner_mut().checkpoint.limit_removal_offset(offset);
             }
             if is_outdated || lowers_removal_offset {
-                self.with_checkpoint(cx, |checkpoint, io| checkpoint.save(io, None));
+                self.save_cleaner_checkpoint(cx, None);
             }
         }
     }
@@ -229,114 +234,96 @@ impl Log {
         &mut self,
         cx: &mut LogContext<'_>,
         completion: Completion,
-    ) {
-        let result = match self.cleaner.pass.take_if(|pass| pass.awaits(completion.id)) {
-            Some(mut pass) => {
-                let result = pass.on_completion(self, cx, completion);
-                self.cleaner.pass = Some(pass);
-                result
-            }
-            None => self.with_checkpoint(cx, |checkpoint, io| {
-                checkpoint.on_completion(io, completion)
-            }),
-        };
-        match result {
-            Ok(()) => {
-                self.poll_cleaner(cx);
-                self.poll_close(cx);
-            }
-            Err(failure) => self.on_failure(cx, failure),
+    ) -> Result<(), Failure> {
+        let mut side = self.side_files(cx);
+        if let Some(mut pass) = side.cleaner.pass.take_if(|it| it.awaits(completion.id)) {
+            let result = pass.on_completion(self, cx, completion);
+            self.cleaner_mut().pass = Some(pass);
+            result?;
+        } else {
+            side.cleaner
+                .checkpoint
+                .on_completion(&mut side.io, completion)?;
         }
-    }
-
-    pub(super) const fn has_cleaner_pass(&self) -> bool {
-        self.cleaner.pass.is_some()
+        self.poll_cleaner(cx);
+        self.poll_close(cx);
+        Ok(())
     }
 
     pub(super) fn poll_cleaner(&mut self, cx: &mut LogContext<'_>) {
-        if self
-            .cleaner
-            .retired
-            .front()
-            .is_some_and(|(due, _)| *due <= cx.now.instant)
-            && let Some((_, retired)) = self.cleaner.retired.pop_front()
-        {
+        let retired = &mut self.cleaner_mut().retired;
+        if let Some((_, retired)) = retired.pop_front_if(|(due, _)| *due <= cx.now.instant) {
+            let mut w = self.writer(cx);
             for Retired { path, file } in retired {
-                self.submit(cx.storage, FileOp::Remove { path }, Pending::Ignored);
+                w.env.submit(FileOp::Remove { path }, Pending::Ignored);
                 if let Some(file) = file {
-                    self.close_file(cx, file);
+                    w.durability.close_file(&mut w.env, file);
                 }
             }
         }
-        let Some(mut pass) = self.cleaner.pass.take() else {
+        let Some(mut pass) = self.cleaner_mut().pass.take() else {
             return;
         };
         match pass.advance(self, cx) {
-            Ok(Status::Running) => self.cleaner.pass = Some(pass),
+            Ok(Status::Running) => self.cleaner_mut().pass = Some(pass),
             Ok(Status::Cancelled) => self.after_pass(cx),
             Ok(Status::Complete) => {
                 let first_dirty = pass.filter().end();
-                let epoch = self
-                    .epochs
-                    .epoch_for(first_dirty - 1)
-                    .unwrap_or(NO_LEADER_EPOCH);
+                let epoch = self.epochs().epoch_for(first_dirty - 1);
                 let progress = Progress {
                     first_dirty,
-                    epoch,
+                    epoch: epoch.unwrap_or(NO_LEADER_EPOCH),
                     horizon: pass.filter().horizon(),
                 };
-                self.with_checkpoint(cx, |checkpoint, io| checkpoint.save(io, Some(progress)));
+                self.save_cleaner_checkpoint(cx, Some(progress));
                 self.forget_aborted_below(cx, first_dirty);
                 self.after_pass(cx);
             }
             Err(failure) => {
-                self.cleaner.pass = Some(pass);
-                self.on_failure(cx, failure);
+                self.cleaner_mut().pass = Some(pass);
+                self.go_offline(cx, failure);
             }
         }
     }
 
     fn after_pass(&mut self, cx: &mut LogContext<'_>) {
-        if self.is_appendable() && !self.closing {
+        if self.is_appendable() && !self.durability().is_closing() {
             self.delete_below_start(cx);
         }
         self.poll_close(cx);
     }
 
     fn is_opening_below(&self, end: Offset) -> bool {
-        self.pending
-            .values()
-            .any(|pending| matches!(pending, Pending::Opened { segment, .. } if *segment < end))
+        self.pending().opens().any(|(segment, _)| segment < end)
     }
 
-    /// Puts `new` in the place of a group of segments, in memory, and returns them.
+    /// Replaces a group of segments in memory, and returns them.
     fn replace_segments(
         &mut self,
         cx: &mut LogContext<'_>,
         group: Range<usize>,
         new: Segment,
     ) -> Vec<Segment> {
-        let offsets = new.base..self.segments[group.end].base;
-        let old: Vec<Segment> = self.segments.splice(group, [new]).collect();
-        self.tail.drop_before(offsets.end);
-        self.kept.settle(offsets.end);
-        self.known
-            .retain(|(_, segment, _)| !offsets.contains(segment));
-        self.restart_jobs(cx, &offsets);
-        self.skip_scrub(&offsets);
+        let offsets = new.base..self.segments()[group.end].base;
+        let old = self.writer(cx).segments.replace(group, new);
+        self.restart_reads(cx, &offsets);
+        let mut w = self.writer(cx);
         for file in old
             .iter()
             .flat_map(|old| [old.offset_index.id, old.time_index.id])
             .flatten()
         {
-            self.close_file(cx, file);
+            w.durability.close_file(&mut w.env, file);
         }
         old
     }
 
     fn on_swapped(&mut self, cx: &mut LogContext<'_>, retired: Vec<Retired>) {
-        let due = cx.now.instant.plus_millis(self.config.file_delete_delay_ms);
-        self.cleaner.retired.push_back((due, retired));
+        let due = cx
+            .now
+            .instant
+            .plus_millis(self.config().file_delete_delay_ms);
+        self.cleaner_mut().retired.push_back((due, retired));
         self.poll_producers(cx);
     }
 }

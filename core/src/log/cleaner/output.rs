@@ -158,7 +158,7 @@ impl Output {
     /// Returns the finished segment, whose last source is the segment at index `last`. Its files stay open across the renames.
     pub(super) fn segment(&self, log: &Log, last: usize) -> Segment {
         let count = |entries: usize| u32::try_from(entries).expect("fewer entries than bytes");
-        let mut segment = Segment::new(self.base, log.segments[last].created);
+        let mut segment = Segment::new(self.base, log.segments()[last].created);
         for (kind, file) in FileKind::ALL.into_iter().zip(self.files) {
             segment.handle_mut(kind).id = Some(file);
         }

@@ -78,7 +78,9 @@ impl Pass {
             stage: Stage::Map,
             group: 0..0,
             source: first_dirty_segment,
-            cursor: log.exact(log.segments[first_dirty_segment].base, 0),
+            cursor: log
+                .walker()
+                .exact(log.segments()[first_dirty_segment].base, 0),
             read_bytes: TURN_BYTES,
             chunk: None,
             steps: Steps::new(),
@@ -138,14 +140,16 @@ impl Pass {
         match (completion.result, op) {
             (Ok(OpResult::Data(chunk)), _) => self.chunk = Some(chunk),
             (Ok(_), _) => {}
-            (Err(fault), FileOp::Sync { .. }) => return Err(Failure::Sync(log.dir.clone(), fault)),
+            (Err(fault), FileOp::Sync { .. }) => {
+                return Err(Failure::Sync(log.dir().clone(), fault));
+            }
             (Err(fault), FileOp::Remove { .. }) if fault.kind == FaultKind::NotFound => {}
             (Err(fault), op) if self.is_swapping() && fault.kind == FaultKind::NoSpace => {
                 self.steps.push_front(vec![op]);
                 self.paused_until = Some(cx.now.instant.plus_millis(FULL_DISK_PAUSE_MS));
             }
             (Err(fault), _) if self.is_swapping() => {
-                return Err(Failure::Fault(log.dir.clone(), fault));
+                return Err(Failure::Fault(log.dir().clone(), fault));
             }
             (Err(fault), _) => self.give_up(log, cx, fault.to_string()),
         }
@@ -155,7 +159,7 @@ impl Pass {
     fn give_up(&mut self, log: &Log, cx: &mut LogContext<'_>, reason: String) {
         if !std::mem::replace(&mut self.is_cancelled, true) {
             cx.events.push(LogEvent::Notice(Event::CompactionFailed {
-                partition: log.partition.clone(),
+                partition: log.partition().clone(),
                 reason,
             }));
         }
@@ -168,7 +172,7 @@ impl Pass {
         cx: &mut LogContext<'_>,
     ) -> Result<Status, Failure> {
         // The aborted transactions are incomplete while the producer state reloads.
-        self.is_cancelled |= !log.config.compact || log.producers.is_loading();
+        self.is_cancelled |= !log.config().compact || log.producer_state().is_loading();
         while self.in_flight.is_empty() {
             self.paused_until.take_if(|until| *until <= cx.now.instant);
             if self.paused_until.is_some() {
@@ -180,7 +184,7 @@ impl Pass {
             if let Some(step) = self.steps.pop_front() {
                 self.in_flight.extend(
                     step.into_iter()
-                        .map(|op| (cx.storage.submit(log.owner, op.clone()), op)),
+                        .map(|op| (cx.storage.submit(log.owner(), op.clone()), op)),
                 );
                 continue;
             }
@@ -199,7 +203,7 @@ impl Pass {
     }
 
     fn has_mapped_all(&self, log: &Log) -> bool {
-        self.cursor.chain.next().unwrap_or(log.end) >= self.filter.end()
+        self.cursor.chain.next().unwrap_or(log.end()) >= self.filter.end()
     }
 
     /// Returns the status once the pass is over.
@@ -219,7 +223,7 @@ impl Pass {
                 self.group = selection::group(log, self.group.end, self.filter.end());
                 if self.group.is_empty() {
                     cx.events.push(LogEvent::Notice(Event::LogCompacted {
-                        partition: log.partition.clone(),
+                        partition: log.partition().clone(),
                         end: self.filter.end(),
                         bytes_before: self.bytes_before,
                         bytes_after: self.bytes_after,
@@ -227,7 +231,8 @@ impl Pass {
                     return Some(Status::Complete);
                 }
                 self.seek(log, self.group.start);
-                let (output, steps) = Output::create(cx, &log.dir, log.segments[self.source].base);
+                let (output, steps) =
+                    Output::create(cx, log.dir(), log.segments()[self.source].base);
                 self.steps = steps;
                 Stage::Copy(output)
             }
@@ -256,22 +261,22 @@ impl Pass {
         output: Output,
         removal_offset: Offset,
     ) -> Stage {
-        let checkpoint = &log.cleaner.checkpoint;
+        let checkpoint = &log.cleaner().checkpoint;
         let is_covered = checkpoint.covers(removal_offset);
         // An index that was rebuilt meanwhile is still being written under its old name.
-        self.is_cancelled |= log.segments[self.group.clone()]
+        self.is_cancelled |= log.segments()[self.group.clone()]
             .iter()
             .any(|old| old.memory().is_some())
             || (!is_covered && checkpoint.is_idle());
         if self.is_cancelled
             || !is_covered
-            || log.is_opening_below(log.segments[self.group.end].base)
+            || log.is_opening_below(log.segments()[self.group.end].base)
         {
             self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
             return Stage::Finished(output, removal_offset);
         }
         if removal_offset > 0 {
-            log.cleaner.removing_swaps = log.cleaner.removing_swaps.wrapping_add(1);
+            log.cleaner_mut().count_removing_swap();
         }
         let new = output.segment(log, self.group.end - 1);
         self.bytes_after += u64::from(new.size);
@@ -290,37 +295,42 @@ impl Pass {
     }
 
     fn failure(&self, log: &Log, kind: fn(FilePath, u64) -> Failure) -> Failure {
-        let path = log.segments[self.source].path(&log.dir, FileKind::Log);
+        let path = log.segments()[self.source].path(log.dir(), FileKind::Log);
         kind(path, u64::from(self.cursor.at))
     }
 
     fn seek(&mut self, log: &Log, source: usize) {
         self.source = source;
-        self.cursor = log.exact(log.segments[source].base, 0);
+        self.cursor = log.walker().exact(log.segments()[source].base, 0);
     }
 
     /// Requests the next chunk of the source segment, or processes the one that has arrived.
     fn read(&mut self, log: &mut Log, cx: &mut LogContext<'_>) -> Result<(), Failure> {
         let (base, size) = (
-            log.segments[self.source].base,
-            log.segments[self.source].size,
+            log.segments()[self.source].base,
+            log.segments()[self.source].size,
         );
         let Some(chunk) = self.chunk.take() else {
-            match log.data_read(cx, base, &mut self.cursor, self.read_bytes) {
+            match log
+                .source(cx)
+                .1
+                .data_read(base, &mut self.cursor, self.read_bytes)
+            {
                 Some(read) => self.steps.push_back(vec![read]),
-                None if log.ends_early(self.source, &self.cursor) => {
+                None if log.walker().ends_early(self.source, &self.cursor) => {
                     return Err(self.failure(log, Failure::Missing));
                 }
                 None => self.seek(log, self.source + 1),
             }
             return Ok(());
         };
-        let (now_ms, interval) = (cx.now.wall.as_millis(), log.config.index_interval_bytes);
+        let (now_ms, interval) = (cx.now.wall.as_millis(), log.config().index_interval_bytes);
         let left_in_group =
             (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
         let work_max = self.filter.work() + TURN_BYTES as usize;
         let mut is_corrupt = false;
-        let end = log.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
+        let walker = log.walker();
+        let end = walker.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
             is_corrupt = !crc_fits(batch);
             if is_corrupt {
                 return Walk::Stop;

@@ -20,26 +20,27 @@ pub(crate) struct Removals {
 impl Log {
     pub(crate) const fn removals(&self) -> Removals {
         Removals {
-            end: self.cleaner.checkpoint.removal_offset(),
-            swaps: self.cleaner.removing_swaps,
+            end: self.cleaner().checkpoint.removal_offset(),
+            swaps: self.cleaner().removing_swaps,
         }
     }
 
     /// Lets the checkpoint store the removal offset, once the feature level allows that format.
     pub(crate) const fn enable_removal_offset(&mut self) {
-        self.cleaner.checkpoint.enable_removal_offset();
+        self.cleaner_mut().checkpoint.enable_removal_offset();
     }
 
     /// Raises the removal offset; returns whether that is durable yet.
     pub(crate) fn raise_removal_offset(&mut self, cx: &mut LogContext<'_>, offset: Offset) -> bool {
-        self.with_checkpoint(cx, |checkpoint, io| {
-            checkpoint.raise_removal_offset(io, offset);
-            checkpoint.covers(offset)
-        })
+        let mut side = self.side_files(cx);
+        let checkpoint = &mut side.cleaner.checkpoint;
+        checkpoint.raise_removal_offset(&mut side.io, offset);
+        checkpoint.covers(offset)
     }
 
     /// For a new leader: after an unclean election, its log may end below the offset that it inherited.
     pub(crate) fn limit_removal_offset(&mut self) {
-        self.cleaner.checkpoint.limit_removal_offset(self.end);
+        let end = self.end();
+        self.cleaner_mut().checkpoint.limit_removal_offset(end);
     }
 }

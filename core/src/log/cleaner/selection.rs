@@ -14,14 +14,14 @@ const GROUP_SEGMENTS_MAX: usize = 64;
 
 /// Returns the checkpoint, unless the log no longer has the records that it describes.
 fn progress(log: &Log) -> Option<Progress> {
-    log.cleaner.checkpoint.progress().filter(|progress| {
-        (log.start + 1..=log.end).contains(&progress.first_dirty)
-            && log.epochs.epoch_for(progress.first_dirty - 1) == Some(progress.epoch)
+    log.cleaner().checkpoint.progress().filter(|progress| {
+        (log.start() + 1..=log.end()).contains(&progress.first_dirty)
+            && log.epochs().epoch_for(progress.first_dirty - 1) == Some(progress.epoch)
     })
 }
 
 pub(super) fn first_dirty(log: &Log) -> Offset {
-    progress(log).map_or(log.start, |progress| progress.first_dirty)
+    progress(log).map_or(log.start(), |progress| progress.first_dirty)
 }
 
 /// Returns whether a segment may hold a record older than `max.compaction.lag.ms`.
@@ -45,9 +45,9 @@ pub(super) fn dirty_range(
 ) -> Option<Range<Offset>> {
     let start = first_dirty(log);
     // A record may only supersede another once neither truncation nor power loss can remove it.
-    let limit = stable.min(log.flushed_end);
-    let (mut end, mut dirty_bytes, mut bytes, mut is_late) = (log.start, 0_u128, 0_u128, false);
-    for (at, pair) in log.segments.windows(2).enumerate() {
+    let limit = stable.min(log.flushed_end());
+    let (mut end, mut dirty_bytes, mut bytes, mut is_late) = (log.start(), 0_u128, 0_u128, false);
+    for (at, pair) in log.segments().windows(2).enumerate() {
         let (segment, next) = (&pair[0], pair[1].base);
         let is_young = || {
             let newest = |max: i64| if max >= 0 { max } else { log.last_write_ms(at) };
@@ -59,7 +59,7 @@ pub(super) fn dirty_range(
         };
         if next > limit
             || segment.memory().is_some()
-            || log.producers.needs_records_below(next)
+            || log.producer_state().needs_records_below(next)
             || (next > start && is_young())
         {
             break;
@@ -74,20 +74,20 @@ pub(super) fn dirty_range(
     let is_dirty = dirty_bytes * 1_000_000 > bytes * u128::from(config.min_cleanable_dirty_ppm);
     let horizon = progress(log).and_then(|progress| progress.horizon);
     let has_expired =
-        log.cleaner.is_fully_replicated && horizon.is_some_and(|horizon| horizon <= now_ms);
+        log.cleaner().is_fully_replicated && horizon.is_some_and(|horizon| horizon <= now_ms);
     (end >= start && (is_dirty || is_late || has_expired)).then_some(start..end)
 }
 
 /// Returns the indexes of the segments from `first` on that start below `end` and fit into one.
 pub(super) fn group(log: &Log, first: usize, end: Offset) -> Range<usize> {
-    let base = log.segments[first].base;
+    let base = log.segments()[first].base;
     let mut bytes: u64 = 0;
-    let fitting = log.segments[first..]
+    let fitting = log.segments()[first..]
         .windows(2)
         .take(GROUP_SEGMENTS_MAX)
         .take_while(|pair| {
             bytes += u64::from(pair[0].size);
-            let fits = bytes <= u64::from(log.config.segment_bytes)
+            let fits = bytes <= u64::from(log.config().segment_bytes)
                 && relative(base, pair[1].base - 1).is_some();
             pair[0].base < end && (fits || pair[0].base == base)
         });

@@ -10,20 +10,24 @@ use crate::{
 impl Log {
     /// Returns the offset below which every transaction has a replicated marker.
     pub(crate) fn last_stable_offset(&self, high_watermark: Offset) -> Offset {
-        let replicated = if self.planted.has(Planted::B63) {
+        let replicated = if self.planted().has(Planted::B63) {
             Offset::MAX
         } else {
             high_watermark
         };
-        let first_open = self.producers.table.unstable.first_open_at(replicated);
+        let first_open = self
+            .producer_state()
+            .table
+            .unstable
+            .first_open_at(replicated);
         first_open.map_or(high_watermark, |first| {
-            first.max(self.start).min(high_watermark)
+            first.max(self.start()).min(high_watermark)
         })
     }
 
     /// Returns whether any transaction lacks its marker. Its records may be deleted already.
     pub(crate) fn has_open_transaction(&self) -> bool {
-        !self.producers.table.unstable.open.is_empty()
+        !self.producer_state().table.unstable.open.is_empty()
     }
 
     /// Iterates over the aborted transactions that overlap `from..to`, in the order of their markers.
@@ -32,12 +36,12 @@ impl Log {
         from: Offset,
         to: Offset,
     ) -> impl Iterator<Item = AbortedTxn> {
-        self.producers.aborted.overlapping(from, to)
+        self.producer_state().aborted.overlapping(from, to)
     }
 
     /// Drops the transactions that ended below `offset`. Compaction must have removed their records durably.
     pub(crate) fn forget_aborted_below(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
-        let producers = &mut self.producers;
+        let (end, producers) = (self.end(), self.side_files(cx).producers);
         if producers.is_loading() {
             return;
         }
@@ -47,14 +51,14 @@ impl Log {
             // An older snapshot would bring the entries back.
             producers.store.remove_if(|_| true);
             producers.store.sync_removals();
-            producers.queue_snapshot(self.end);
+            producers.queue_snapshot(end);
         }
         self.poll_producers(cx);
     }
 
     /// A consumer that gets an index entry without its marker skips the producer's later transactions, so the entry must go first.
     pub(crate) fn may_remove_abort_marker(&self, offset: Offset) -> bool {
-        let producers = &self.producers;
+        let producers = self.producer_state();
         let next = producers.aborted.ending_from(offset).next();
         next.is_none_or(|next| next.last_offset != offset)
             && !producers.is_loading()

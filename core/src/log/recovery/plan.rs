@@ -1,4 +1,4 @@
-//! What a folder's listing means: which segments there are, and which files are leftovers of something interrupted.
+//! Sorts a directory listing into segments and the leftovers of interrupted operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,12 +9,12 @@ use crate::{
 
 use crate::log::{
     cleaner::CHECKPOINT_FILE,
-    epoch_file::EPOCH_FILE,
+    epochs::EPOCH_FILE,
     partition_metadata,
     segment::{FileKind, file_name, parse_name},
 };
 
-/// A segment found in a folder.
+/// A segment found in a directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FoundSegment {
     pub(super) base: Offset,
@@ -23,14 +23,14 @@ pub(super) struct FoundSegment {
     pub(super) time_index: Option<u64>,
 }
 
-/// What to do with a folder.
+/// The contents of a partition directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
     /// Segments in order of their base offset.
     pub(super) segments: Vec<FoundSegment>,
-    /// Files to remove before the folder is synced.
+    /// Files to remove before the directory is fsynced.
     pub(super) remove_first: Vec<String>,
-    /// Files of completed deletions, to remove once the folder is synced.
+    /// Files of completed deletions, to remove once the directory is fsynced.
     pub(super) remove_last: Vec<String>,
     /// Length of `partition.metadata`.
     pub(super) metadata: Option<u64>,
@@ -50,7 +50,7 @@ struct Files {
 /// Reads a listing that has no `.log.swap` file.
 ///
 /// A power loss may undo some renames of a deletion and keep others. Without compaction, segments are only deleted from
-/// the front, so a `.deleted` file condemns all segments before it. A swap leaves such files anywhere, so a compacted log
+/// the front, so a `.deleted` file marks all earlier segments as deleted too. A swap leaves such files anywhere, so a compacted log
 /// only loses segments below `log_start`, which is durable before any deletion.
 pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bool) -> Plan {
     let mut plan = Plan::default();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_segment_takes_all_before_it_along() {
+    fn deleted_segment_implies_all_earlier_ones() {
         let plan = plan(
             &listing(&[
                 "00000000000000000000.log",
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn index_without_log_and_half_cleaned_files_go() {
+    fn index_without_log_and_half_cleaned_files_are_removed() {
         let plan = plan(
             &listing(&[
                 "00000000000000000000.log",
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_file_of_a_compacted_log_condemns_only_segments_below_the_log_start() {
+    fn deleted_file_of_a_compacted_log_implies_only_segments_below_the_log_start() {
         let mut names = vec![
             "00000000000000000000.log",
             "00000000000000000010.log.deleted",

@@ -3,17 +3,15 @@
 //! A `.log.swap` file is complete and replaces every segment that starts within its offsets. Some of those may be gone
 //! already, so the swap can only go forward. The new segment's indexes are rebuilt on first use.
 
-use bytes::Bytes;
-
-use super::{Recovery, Refusal, Slot, Step, plan::kind_of};
+use super::{Recovery, Slot, plan::kind_of};
 use crate::{
-    event::OfflineReason,
     ids::Offset,
     log::{
-        Log, LogContext,
         cleaner::{Steps, swap_steps},
+        env::Env,
         scan::{Chain, Found, crc_fits, look},
         segment::{FileKind, file_name, parse_name},
+        side_files::Failure,
     },
     storage::{DirEntry, EntryKind, FileOp, FilePath},
 };
@@ -95,54 +93,41 @@ impl InterruptedSwap {
     }
 }
 
-impl Log {
+impl Recovery {
     /// Submits the swap's next step. After the last, the directory is listed again.
-    pub(super) fn advance_swap(
-        &mut self,
-        cx: &mut LogContext<'_>,
-        recovery: &mut Recovery,
-    ) -> Result<(), Refusal> {
-        let swap = recovery.swap.as_mut().expect("the step has a swap");
+    pub(super) fn advance_swap(&mut self, env: &mut Env<'_>) -> Result<(), Failure> {
+        let swap = self.swap.as_mut().expect("the step has a swap");
         let ops = if let Some(steps) = &mut swap.steps {
-            steps.pop_front().unwrap_or_else(|| {
-                recovery.step = Step::List;
-                vec![FileOp::List {
-                    dir: self.dir.clone(),
-                }]
-            })
+            let Some(ops) = steps.pop_front() else {
+                self.list(env);
+                return Ok(());
+            };
+            ops
         } else {
-            let chunk: Bytes = recovery.chunk.take().unwrap_or_default();
-            let (len, path) = (swap.verify(&chunk), swap.path.clone());
-            swap.requested =
-                len.ok_or_else(|| (path.clone(), Some(swap.position), OfflineReason::Damaged))?;
-            if swap.requested == 0 {
-                swap.steps = Some(swap.completion(&recovery.listing));
+            let len = swap.verify(&std::mem::take(&mut self.reads.chunk));
+            let (path, at) = (swap.path.clone(), swap.position);
+            let Some(len) = len else {
+                return Err(Failure::Corrupt(path, at));
+            };
+            swap.requested = len;
+            if len == 0 {
+                swap.steps = Some(swap.completion(&self.reads.listing));
                 return Ok(());
             }
-            let file = cx.storage.new_file();
-            let read = FileOp::Read {
-                file,
-                at: swap.position,
-                len: swap.requested,
-            };
+            let (file, create) = (env.storage.new_file(), false);
             vec![
-                FileOp::Open {
-                    file,
-                    path,
-                    create: false,
-                },
-                read,
+                FileOp::Open { file, path, create },
+                FileOp::Read { file, at, len },
                 FileOp::Close { file },
             ]
         };
         for op in ops {
             let slot = match op {
-                FileOp::List { .. } => Slot::Listing,
                 FileOp::Read { .. } => Slot::Chunk,
                 FileOp::Sync { .. } => Slot::Sync,
-                _ => Slot::Must(FileKind::Log),
+                _ => Slot::Required(FileKind::Log),
             };
-            self.ask(cx, recovery, op, slot);
+            self.submit(env, op, slot);
         }
         Ok(())
     }

@@ -121,7 +121,7 @@ fn jitter_larger_than_the_time_to_a_roll_does_not_roll_at_each_batch() {
             .unwrap();
     }
     host.run();
-    assert_eq!(host.log.segments.len(), 1);
+    assert_eq!(host.log.segments().len(), 1);
 }
 
 #[test]

@@ -1,17 +1,16 @@
-//! What a fetch is answered with: batches taken from bytes that were read, or a range of the file.
+//! The records of a fetch response: batches selected from a disk read, or a file range.
 
 use bytes::Bytes;
 
+use super::{Walk, fetch::READ_BYTES_MAX};
 use crate::{
     ids::Offset,
+    log::{
+        FetchSlice, ReadRequest,
+        scan::{BatchFacts, crc_fits},
+        segment::Segment,
+    },
     storage::{FileRange, Part},
-};
-
-use super::{
-    event::{FetchSlice, ReadRequest},
-    read::{READ_BYTES_MAX, Walk},
-    scan::{BatchFacts, crc_fits},
-    segment::Segment,
 };
 
 /// Fewer verified bytes are sent from memory: the driver would copy them out of the file anyway.
@@ -24,20 +23,19 @@ impl ReadRequest {
     }
 }
 
-/// Batches chosen for a slice.
-pub(super) struct Taken {
-    /// Where the first begins in the bytes that were read.
+/// The verified batches of a read that go into the response.
+pub(super) struct Selection {
+    /// The position of the first in the bytes that were read.
     pub(super) from: usize,
-    /// Bytes of all of them.
     pub(super) size: usize,
     base: Offset,
     /// Offset after the last.
     pub(super) next: Offset,
-    /// No more is to be taken.
+    /// The offset or byte limit was reached.
     pub(super) is_done: bool,
 }
 
-impl Taken {
+impl Selection {
     pub(super) const fn new(offset: Offset) -> Self {
         Self {
             from: 0,
@@ -63,7 +61,7 @@ impl Taken {
             return Walk::Stop;
         }
         if !crc_fits(batch) {
-            // What is good before it is served; the next fetch names the damage.
+            // The batches before it are served; the next fetch reports the corruption.
             return Walk::Stop;
         }
         if is_first {

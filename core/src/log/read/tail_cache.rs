@@ -1,32 +1,32 @@
-//! The newest batches with their bytes: what followers read before it is settled, without a read.
+//! The bytes of the newest batches, on a leader with followers.
 //!
-//! A range of the file must not be promised of what a truncation may still replace, so a follower is sent bytes of that. They pass
-//! through here on their way to the disk anyway; only a leader with followers keeps them, and only until they are settled.
+//! Uncommitted batches can still be truncated, so followers get them from this cache instead of as a file range.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, ops::Range};
 
 use bytes::{Bytes, BytesMut};
 
-use crate::{ids::Offset, storage::Part};
+use crate::{
+    ids::Offset,
+    log::{FetchSlice, ReadRequest},
+    storage::Part,
+};
 
-use super::event::{FetchSlice, ReadRequest};
+/// The limit per log. A follower that lags further reads from disk.
+const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// How much is kept of one log; what followers lag behind further is read.
-const KEPT_BYTES_MAX: usize = 4 << 20;
-
-/// Batches that are smaller than this on average are sent as one part, and kept in memory of their own: they came as a small piece
-/// of a buffer, which is not to stay for them.
+/// Smaller batches are copied, so that they do not pin their request's buffer, and are sent as one part.
 const COPIED_BELOW: usize = 16 << 10;
 
 #[derive(Clone, Debug)]
-struct KeptBatch {
+struct CachedBatch {
     base: Offset,
     next: Offset,
     head: Bytes,
     body: Bytes,
 }
 
-impl KeptBatch {
+impl CachedBatch {
     fn size(&self) -> usize {
         self.head.len() + self.body.len()
     }
@@ -34,44 +34,40 @@ impl KeptBatch {
 
 /// The batches, consecutive and in order.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Kept {
-    is_wanted: bool,
-    batches: VecDeque<KeptBatch>,
+pub(super) struct TailCache {
+    is_enabled: bool,
+    batches: VecDeque<CachedBatch>,
     size: usize,
 }
 
-impl Kept {
-    /// Returns whether batches are to be kept.
-    pub(super) const fn is_wanted(&self) -> bool {
-        self.is_wanted
-    }
-
-    /// Begins to keep batches, or stops.
-    pub(super) fn want(&mut self, is_wanted: bool) {
-        self.is_wanted = is_wanted;
-        if !is_wanted {
+impl TailCache {
+    pub(super) fn set_enabled(&mut self, is_enabled: bool) {
+        self.is_enabled = is_enabled;
+        if !is_enabled {
             self.batches = VecDeque::new();
             self.size = 0;
         }
     }
 
-    /// Adds the next batch.
-    pub(super) fn push(&mut self, (base, next): (Offset, Offset), head: &[u8], body: Bytes) {
+    pub(super) fn push(&mut self, offsets: Range<Offset>, head: &[u8], body: &Bytes) {
+        if !self.is_enabled {
+            return;
+        }
         let head = Bytes::copy_from_slice(head);
         let body = if body.len() < COPIED_BELOW {
-            Bytes::copy_from_slice(&body)
+            Bytes::copy_from_slice(body)
         } else {
-            body
+            body.clone()
         };
-        let batch = KeptBatch {
-            base,
-            next,
+        let batch = CachedBatch {
+            base: offsets.start,
+            next: offsets.end,
             head,
             body,
         };
         self.size += batch.size();
         self.batches.push_back(batch);
-        while self.size > KEPT_BYTES_MAX {
+        while self.size > CACHE_BYTES_MAX {
             self.drop_first();
         }
     }
@@ -82,8 +78,8 @@ impl Kept {
         }
     }
 
-    /// Lets go of batches wholly below an offset: ranges of the file may stand for them.
-    pub(super) fn settle(&mut self, below: Offset) {
+    /// Drops the batches wholly below an offset, which can now be sent as file ranges.
+    pub(super) fn evict_below(&mut self, below: Offset) {
         while self
             .batches
             .front()
@@ -93,7 +89,7 @@ impl Kept {
         }
     }
 
-    /// Forgets batches that reach `end` or beyond.
+    /// Drops the batches that have a record at or above `end`.
     pub(super) fn truncate(&mut self, end: Offset) {
         while self.batches.back().is_some_and(|batch| batch.next > end) {
             if let Some(last) = self.batches.pop_back() {
@@ -102,7 +98,6 @@ impl Kept {
         }
     }
 
-    /// Forgets everything.
     pub(super) fn clear(&mut self) {
         self.batches.clear();
         self.size = 0;
@@ -145,9 +140,9 @@ impl Kept {
 }
 
 /// Gathers batches: small ones are copied together, since each part costs more to send than a few bytes to copy.
-fn parts<'a>(batches: impl ExactSizeIterator<Item = &'a KeptBatch>, size: usize) -> Vec<Part> {
+fn parts<'a>(batches: impl ExactSizeIterator<Item = &'a CachedBatch>, size: usize) -> Vec<Part> {
     let count = batches.len();
-    let whole = |batch: &KeptBatch| [batch.head.clone(), batch.body.clone()];
+    let whole = |batch: &CachedBatch| [batch.head.clone(), batch.body.clone()];
     if count == 0 || size / count >= COPIED_BELOW {
         return batches.flat_map(whole).map(Part::Bytes).collect();
     }
@@ -163,17 +158,22 @@ mod tests {
     use super::*;
     use crate::log::ReadId;
 
-    fn kept(batches: i64) -> Kept {
-        let mut kept = Kept::default();
-        kept.want(true);
+    fn cache(batches: i64) -> TailCache {
+        let mut cache = TailCache::default();
+        cache.set_enabled(true);
         for at in 0..batches {
             let base = 10 + at * 2;
-            kept.push((base, base + 2), &[1; 61], Bytes::from_static(&[2; 39]));
+            cache.push(base..base + 2, &[1; 61], &Bytes::from_static(&[2; 39]));
         }
-        kept
+        cache
     }
 
-    fn read(kept: &Kept, offset: Offset, limit: Offset, max_bytes: u32) -> Option<(usize, Offset)> {
+    fn read(
+        cache: &TailCache,
+        offset: Offset,
+        limit: Offset,
+        max_bytes: u32,
+    ) -> Option<(usize, Offset)> {
         let request = ReadRequest {
             offset,
             max_bytes,
@@ -182,43 +182,43 @@ mod tests {
             settled: 0,
             id: ReadId(1),
         };
-        let slice = kept.read(&request)?;
+        let slice = cache.read(&request)?;
         Some((slice.size, slice.next_offset))
     }
 
     #[test]
     fn whole_batches_below_the_limit_are_read_from_the_one_that_holds_the_offset() {
-        let kept = kept(5);
-        assert_eq!(read(&kept, 13, 99, 250), Some((200, 16)));
-        assert_eq!(read(&kept, 12, 15, 999), Some((100, 14)));
-        assert_eq!(read(&kept, 12, 13, 999), Some((0, 12)), "it is not below");
-        assert_eq!(read(&kept, 12, 99, 10), Some((100, 14)), "one comes whole");
-        assert_eq!(read(&kept, 9, 99, 999), None);
-        assert_eq!(read(&kept, 20, 99, 999), None);
+        let cache = cache(5);
+        assert_eq!(read(&cache, 13, 99, 250), Some((200, 16)));
+        assert_eq!(read(&cache, 12, 15, 999), Some((100, 14)));
+        assert_eq!(read(&cache, 12, 13, 999), Some((0, 12)), "it is not below");
+        assert_eq!(read(&cache, 12, 99, 10), Some((100, 14)), "one comes whole");
+        assert_eq!(read(&cache, 9, 99, 999), None);
+        assert_eq!(read(&cache, 20, 99, 999), None);
     }
 
     #[test]
-    fn settled_and_cut_batches_go() {
-        let mut kept = kept(5);
-        kept.settle(13);
-        assert_eq!(read(&kept, 11, 99, 999), None);
-        kept.truncate(17);
-        assert_eq!(read(&kept, 12, 99, 999), Some((200, 16)));
-        assert_eq!(kept.size, 200);
+    fn committed_and_truncated_batches_are_dropped() {
+        let mut cache = cache(5);
+        cache.evict_below(13);
+        assert_eq!(read(&cache, 11, 99, 999), None);
+        cache.truncate(17);
+        assert_eq!(read(&cache, 12, 99, 999), Some((200, 16)));
+        assert_eq!(cache.size, 200);
     }
 
     #[test]
-    fn oldest_batches_go_when_too_much_is_kept() {
-        let mut kept = Kept::default();
-        kept.want(true);
+    fn oldest_batches_are_evicted_at_the_size_limit() {
+        let mut cache = TailCache::default();
+        cache.set_enabled(true);
         for at in 0..5 {
             let body = Bytes::from(vec![0; 1 << 20]);
-            kept.push((at, at + 1), &[0; 61], body);
+            cache.push(at..at + 1, &[0; 61], &body);
         }
-        assert!(kept.size <= KEPT_BYTES_MAX);
-        assert_eq!(read(&kept, 1, 9, 1), None);
-        assert!(read(&kept, 2, 9, 1).is_some());
-        kept.want(false);
-        assert_eq!(kept.size, 0);
+        assert!(cache.size <= CACHE_BYTES_MAX);
+        assert_eq!(read(&cache, 1, 9, 1), None);
+        assert!(read(&cache, 2, 9, 1).is_some());
+        cache.set_enabled(false);
+        assert_eq!(cache.size, 0);
     }
 }

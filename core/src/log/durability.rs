@@ -1,0 +1,472 @@
+//! Tracks how much of the log is assigned, written and fsynced.
+//!
+//! Group commit gathers the files of many logs in one [`FlushSet`]. A record is flushed only once the directory entry of its
+//! segment is durable too, so changes to the directory are counted here as well.
+
+use std::collections::VecDeque;
+
+use super::{
+    config::OpenHint,
+    env::Env,
+    epochs::Epochs,
+    memory_index::SyncedIndex,
+    producers::Producers,
+    scan::BatchFacts,
+    segment::FileKind,
+    segments::{BatchWrite, Segments},
+    side_files::Failure,
+};
+use crate::{
+    ids::Offset,
+    planted::{Planted, PlantedSet},
+    storage::{
+        FaultKind, FileId, FileOp, FilePath, Generation, OpResult, StorageFault, SyncTarget,
+    },
+};
+
+/// Files and directories to be fsynced together.
+#[derive(Clone, Debug, Default)]
+pub struct FlushSet {
+    /// The files.
+    pub files: Vec<SyncTarget>,
+    /// The directories, each once.
+    pub dirs: Vec<FilePath>,
+}
+
+impl FlushSet {
+    /// Returns whether there is nothing to fsync.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.files.is_empty() && self.dirs.is_empty()
+    }
+
+    /// Converts the set into its storage operation.
+    #[must_use]
+    pub fn into_op(self) -> FileOp {
+        FileOp::Sync {
+            files: self.files,
+            dirs: self.dirs,
+        }
+    }
+
+    fn add_dir(&mut self, dir: FilePath) {
+        if !self.dirs.contains(&dir) {
+            self.dirs.push(dir);
+        }
+    }
+}
+
+/// The state of one log that a [`FlushSet`] makes durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FlushMark {
+    id: u64,
+    end: Offset,
+    truncations: u64,
+    dir_changes: u64,
+    parent: bool,
+    metadata: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct InFlight {
+    write: BatchWrite,
+    /// The log end before the append. Undoing the write also undoes an offset gap before it.
+    previous_end: Offset,
+    next: Offset,
+    is_done: bool,
+}
+
+/// The log's end offsets, its writes in flight and its flush state.
+///
+/// Invariant: `flushed_end <= written_end <= end`.
+#[derive(Debug, Default)]
+pub(super) struct Durability {
+    end: Offset,
+    written_end: Offset,
+    flushed_end: Offset,
+    /// The log end at the last idleness check.
+    idle_end: Offset,
+    /// The checkpointed recovery point at startup, lowered by truncations.
+    initial_recovery_point: Offset,
+    /// Until the first recovery completes, the offsets do not describe the disk.
+    is_recovered: bool,
+    /// In submission order.
+    writes: VecDeque<InFlight>,
+    /// The last write failed with a full disk, which is reported once.
+    is_disk_full: bool,
+    next_flush: u64,
+    flushes_in_flight: u32,
+    /// Counts truncations: a flush that started before one does not advance the flushed offset.
+    truncations: u64,
+    /// The index entries that each flush in flight makes durable, by flush id and segment.
+    flushing_indexes: Vec<(u64, Offset, SyncedIndex)>,
+    /// Files that stay open because a flush in flight may refer to them.
+    deferred_closes: Vec<FileId>,
+    /// Counts completed creations and removals in the directory.
+    dir_changes: u64,
+    dir_changes_synced: u64,
+    is_parent_unsynced: bool,
+    /// `partition.metadata`, until it is fsynced.
+    unsynced_metadata: Option<FileId>,
+    /// File removals that must complete before an append may reuse their names.
+    removals: u32,
+    /// After a full truncation, checkpoints may not exceed this until the removals are durable.
+    checkpoint_limit: Option<Offset>,
+    is_closing: bool,
+}
+
+impl Durability {
+    pub(super) fn new(hint: &OpenHint) -> Self {
+        Self {
+            end: hint.log_start,
+            written_end: hint.log_start,
+            flushed_end: hint.log_start,
+            idle_end: hint.log_start,
+            initial_recovery_point: hint.recovery_point,
+            // The first push would reserve four, which adds up over thousands of small logs.
+            writes: VecDeque::with_capacity(1),
+            ..Self::default()
+        }
+    }
+
+    /// Advances the log end past a batch whose write was submitted.
+    pub(super) fn on_append(&mut self, write: BatchWrite, facts: &BatchFacts) {
+        assert!(facts.base >= self.end, "a batch overlaps the log");
+        self.writes.push_back(InFlight {
+            write,
+            previous_end: self.end,
+            next: facts.next(),
+            is_done: false,
+        });
+        self.end = facts.next();
+    }
+
+    /// Completes the write at index `at`; returns whether the written end advanced.
+    pub(super) fn on_written(&mut self, segments: &mut Segments, at: usize) -> bool {
+        self.writes[at].is_done = true;
+        // Writes to different segments may complete out of order.
+        let advances = self.writes[0].is_done;
+        while let Some(done) = self.writes.pop_front_if(|oldest| oldest.is_done) {
+            self.written_end = done.next;
+            self.is_disk_full = false;
+            segments.on_written(&done.write);
+        }
+        self.assert_ordered();
+        advances
+    }
+
+    /// Drops the write at index `at` and all later ones, and moves the log end back. Returns the failed write.
+    pub(super) fn undo_writes(&mut self, at: usize) -> BatchWrite {
+        let failed = self.writes[at];
+        self.writes.truncate(at);
+        self.end = failed.previous_end;
+        self.invalidate_flushes();
+        self.assert_ordered();
+        failed.write
+    }
+
+    /// Returns whether this is the first such failure since a successful write.
+    pub(super) const fn on_disk_full(&mut self) -> bool {
+        !std::mem::replace(&mut self.is_disk_full, true)
+    }
+
+    /// Returns whether any write was in flight.
+    pub(super) fn abandon_writes(&mut self) -> bool {
+        self.writes.drain(..).len() > 0
+    }
+
+    pub(super) fn abandon_writes_below(&mut self, segment: Offset) {
+        self.writes.retain(|it| it.write.segment() >= segment);
+    }
+
+    /// Keeps the flushes in flight from covering records that replace truncated ones.
+    pub(super) fn invalidate_flushes(&mut self) {
+        self.truncations += 1;
+        self.flushing_indexes.clear();
+    }
+
+    /// Lowers all offsets to `offset`. [`Self::on_recovered`] follows with the exact end.
+    pub(super) fn truncate(&mut self, offset: Offset) {
+        assert!(self.writes.is_empty(), "a truncation abandons writes first");
+        self.initial_recovery_point = self.initial_recovery_point.min(offset);
+        self.end = self.end.min(offset);
+        self.written_end = self.written_end.min(offset);
+        self.flushed_end = self.flushed_end.min(offset);
+    }
+
+    /// Restarts at `offset` a log that began at `old_start`.
+    pub(super) fn truncate_fully(&mut self, old_start: Offset, offset: Offset) {
+        let limit = self.checkpoint_limit.unwrap_or(offset);
+        self.checkpoint_limit = Some(limit.min(old_start).min(offset));
+        self.initial_recovery_point = offset;
+        self.on_recovered(offset);
+    }
+
+    pub(super) fn on_recovered(&mut self, end: Offset) {
+        assert!(self.writes.is_empty(), "nothing is appended in recovery");
+        (self.end, self.written_end, self.flushed_end) = (end, end, end);
+        self.is_recovered = true;
+    }
+
+    pub(super) fn start_flush(
+        &mut self,
+        set: &mut FlushSet,
+        segments: &Segments,
+        dir: &FilePath,
+        planted: PlantedSet,
+    ) -> FlushMark {
+        let id = self.next_flush;
+        self.next_flush += 1;
+        self.flushes_in_flight += 1;
+        let unflushed = (0..segments.len())
+            .rev()
+            .take_while(|at| segments.end_of(*at, self.end) > self.flushed_end);
+        for segment in unflushed.map(|at| &segments[at]) {
+            set.files
+                .extend(segment.log.sync_target().filter(|_| segment.written > 0));
+        }
+        for (segment, index) in segments.with_memory_index() {
+            let (times, offsets) = index.unsynced();
+            for (kind, is_unsynced) in [
+                (FileKind::TimeIndex, times),
+                (FileKind::OffsetIndex, offsets),
+            ] {
+                set.files
+                    .extend(segment.handle(kind).sync_target().filter(|_| is_unsynced));
+            }
+            if times || offsets {
+                self.flushing_indexes
+                    .push((id, segment.base, index.synced_by_now()));
+            }
+        }
+        set.files.extend(self.metadata_sync_target());
+        if !self.is_dir_synced() && !planted.has(Planted::B44) {
+            set.add_dir(dir.clone());
+        }
+        if self.is_parent_unsynced {
+            set.add_dir(dir.parent());
+        }
+        FlushMark {
+            id,
+            end: self.written_end,
+            truncations: self.truncations,
+            dir_changes: self.dir_changes,
+            parent: self.is_parent_unsynced,
+            metadata: self.unsynced_metadata.is_some(),
+        }
+    }
+
+    /// Closes the files that only flushes in flight kept open.
+    pub(super) fn end_flush(&mut self, env: &mut Env<'_>) {
+        self.flushes_in_flight = self.flushes_in_flight.saturating_sub(1);
+        if self.flushes_in_flight == 0 {
+            for file in std::mem::take(&mut self.deferred_closes) {
+                env.close(file);
+            }
+        }
+    }
+
+    pub(super) fn on_flushed(
+        &mut self,
+        env: &mut Env<'_>,
+        segments: &mut Segments,
+        flush: FlushMark,
+    ) {
+        self.on_dir_synced(flush.dir_changes);
+        self.maybe_lift_checkpoint_limit();
+        self.is_parent_unsynced &= !flush.parent;
+        if let Some(file) = self.unsynced_metadata.take_if(|_| flush.metadata) {
+            env.close(file);
+        }
+        if flush.truncations == self.truncations {
+            self.flushed_end = self.flushed_end.max(flush.end);
+            self.assert_ordered();
+        }
+        for (_, base, synced) in self.flushing_indexes.extract_if(.., |it| it.0 == flush.id) {
+            segments.on_index_synced(env, base, synced, self.is_closing);
+        }
+        segments.release_indexes(self);
+    }
+
+    /// Handles recovery's fsync of the directory, its parent and `partition.metadata`.
+    pub(super) fn on_recovery_synced(&mut self, env: &mut Env<'_>, dir_changes: u64) {
+        self.on_dir_synced(dir_changes);
+        self.is_parent_unsynced = false;
+        if let Some(file) = self.unsynced_metadata.take() {
+            env.close(file);
+        }
+    }
+
+    /// Closes a file as soon as no flush in flight can refer to it.
+    pub(super) fn close_file(&mut self, env: &mut Env<'_>, file: FileId) {
+        if self.flushes_in_flight == 0 {
+            env.close(file);
+        } else {
+            self.deferred_closes.push(file);
+        }
+    }
+
+    pub(super) fn take_open_files(&mut self) -> impl Iterator<Item = FileId> + use<> {
+        let deferred = std::mem::take(&mut self.deferred_closes);
+        deferred.into_iter().chain(self.unsynced_metadata.take())
+    }
+
+    pub(super) const fn on_metadata_written(&mut self, file: FileId) {
+        self.unsynced_metadata = Some(file);
+    }
+
+    pub(super) const fn on_parent_changed(&mut self) {
+        self.is_parent_unsynced = true;
+    }
+
+    pub(super) const fn on_dir_changed(&mut self) {
+        self.dir_changes += 1;
+    }
+
+    /// Takes the value of [`Self::dir_changes`] from when the fsync was submitted.
+    pub(super) fn on_dir_synced(&mut self, dir_changes: u64) {
+        self.dir_changes_synced = self.dir_changes_synced.max(dir_changes);
+    }
+
+    pub(super) const fn start_removal(&mut self) {
+        self.removals += 1;
+    }
+
+    pub(super) const fn end_removal(&mut self) {
+        self.removals = self.removals.checked_sub(1).expect("a removal was started");
+    }
+
+    pub(super) fn on_removed(
+        &mut self,
+        path: FilePath,
+        result: Result<OpResult, StorageFault>,
+    ) -> Result<(), Failure> {
+        self.end_removal();
+        match result {
+            Ok(_) => self.on_dir_changed(),
+            Err(fault) if fault.kind == FaultKind::NotFound => self.maybe_lift_checkpoint_limit(),
+            Err(fault) => return Err(Failure::Fault(path, fault)),
+        }
+        Ok(())
+    }
+
+    pub(super) const fn maybe_lift_checkpoint_limit(&mut self) {
+        if self.removals == 0 && self.is_dir_synced() {
+            self.checkpoint_limit = None;
+        }
+    }
+
+    pub(super) const fn set_closing(&mut self, is_closing: bool) {
+        self.is_closing = is_closing;
+    }
+
+    /// Returns whether no write is in flight and the log end has not moved since the last call.
+    pub(super) fn check_idle(&mut self) -> bool {
+        std::mem::replace(&mut self.idle_end, self.end) == self.end && self.writes.is_empty()
+    }
+
+    pub(super) fn shrink(&mut self) {
+        self.writes.shrink_to_fit();
+    }
+
+    pub(super) const fn end(&self) -> Offset {
+        self.end
+    }
+
+    pub(super) const fn written_end(&self) -> Offset {
+        self.written_end
+    }
+
+    pub(super) const fn flushed_end(&self) -> Offset {
+        self.flushed_end
+    }
+
+    /// Returns the index of the write with this sequence number, which is nearly always the oldest.
+    pub(super) fn find_write(&self, seq: u64) -> Option<usize> {
+        if self.writes.front()?.write.seq() == seq {
+            return Some(0);
+        }
+        self.writes
+            .binary_search_by_key(&seq, |it| it.write.seq())
+            .ok()
+    }
+
+    /// Iterates over the segment of each write in flight, oldest first.
+    pub(super) fn write_segments(&self) -> impl ExactSizeIterator<Item = Offset> {
+        self.writes.iter().map(|it| it.write.segment())
+    }
+
+    pub(super) fn needs_flush(&self, segments: &Segments) -> bool {
+        self.written_end > self.flushed_end
+            || segments
+                .with_memory_index()
+                .any(|(_, index)| index.unsynced() != (false, false))
+            || (self.checkpoint_limit.is_some() && self.removals == 0)
+            || self.unsynced_metadata.is_some()
+            || (self.is_closing && (!self.is_dir_synced() || self.is_parent_unsynced))
+    }
+
+    pub(super) fn recovery_point(
+        &self,
+        segments: &Segments,
+        epochs: &Epochs,
+        producers: &Producers,
+    ) -> Offset {
+        if !self.is_recovered {
+            // The checkpoint still holds, and the next start needs it to distinguish corruption from a torn tail.
+            return self.initial_recovery_point;
+        }
+        let mut point = self.flushed_end.min(producers.recovery_point_max());
+        if let Some(start) = epochs.first_unrecorded() {
+            point = point.min(start.max(segments.start()));
+        }
+        point = point.min(segments.recovery_point_max());
+        self.limit_checkpoint(point.max(self.initial_recovery_point.min(self.flushed_end)))
+    }
+
+    pub(super) fn limit_checkpoint(&self, offset: Offset) -> Offset {
+        self.checkpoint_limit
+            .map_or(offset, |limit| offset.min(limit))
+    }
+
+    pub(super) const fn has_checkpoint_limit(&self) -> bool {
+        self.checkpoint_limit.is_some()
+    }
+
+    pub(super) const fn metadata_sync_target(&self) -> Option<SyncTarget> {
+        match self.unsynced_metadata {
+            Some(file) => Some(SyncTarget {
+                file,
+                generation: Generation(0),
+            }),
+            None => None,
+        }
+    }
+
+    pub(super) const fn dir_changes(&self) -> u64 {
+        self.dir_changes
+    }
+
+    pub(super) const fn is_dir_synced(&self) -> bool {
+        self.dir_changes_synced == self.dir_changes
+    }
+
+    pub(super) const fn is_removing(&self) -> bool {
+        self.removals > 0
+    }
+
+    pub(super) const fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    fn assert_ordered(&self) {
+        assert!(
+            self.flushed_end <= self.written_end,
+            "unwritten records are flushed"
+        );
+        assert!(
+            self.written_end <= self.end,
+            "a write completes past the log end"
+        );
+    }
+}

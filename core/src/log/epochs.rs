@@ -1,0 +1,277 @@
+//! The leader epoch cache and its file, `leader-epoch-checkpoint`.
+//!
+//! The file is replaced atomically: write, fsync, rename, fsync the directory. The first checkpoint of an empty log is written in
+//! place with one fsync: nothing depends on it yet, and a crash leaves either an unreadable file or its single entry.
+
+use std::ops::{Deref, Range};
+
+use super::{
+    Log, LogContext, LogEvent,
+    checkpoint::encode_epochs,
+    durability::Durability,
+    env::{Env, Pending, overwrite},
+    epoch_cache::EpochCache,
+    side_files::Failure,
+};
+use crate::{
+    ids::{Epoch, Offset},
+    storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget},
+};
+
+pub(super) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
+const TEMPORARY_FILE: &str = "leader-epoch-checkpoint.tmp";
+
+/// Dereferences to the cache. Outside recovery, every change to it schedules a checkpoint.
+#[derive(Debug, Default)]
+pub(super) struct Epochs {
+    cache: EpochCache,
+    durable: Vec<(Epoch, Offset)>,
+    write: Option<Write>,
+    /// The cache changed since the last write started, or that write failed on a full disk.
+    is_dirty: bool,
+    is_file_missing: bool,
+}
+
+#[derive(Debug)]
+struct Write {
+    entries: Vec<(Epoch, Offset)>,
+    file: FileId,
+    is_in_place: bool,
+    step: Step,
+    outstanding: u32,
+    dir_changes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Write,
+    Sync,
+    Rename,
+    SyncDir,
+}
+
+impl Epochs {
+    pub(super) fn load(&mut self, entries: Vec<(Epoch, Offset)>, is_file_missing: bool) {
+        self.cache = EpochCache::from_entries(entries.clone());
+        self.durable = entries;
+        self.is_file_missing = is_file_missing;
+    }
+
+    /// Drops the entries above `offset`, which recovery rebuilds from the batches.
+    pub(super) fn start_recovery(&mut self, offset: Offset) {
+        self.cache.truncate_from_end(offset.saturating_add(1));
+    }
+
+    pub(super) fn on_recovered_batch(&mut self, epoch: Epoch, start: Offset) {
+        if self.latest() < Some(epoch) {
+            self.cache.assign(epoch, start);
+        }
+    }
+
+    /// Trims the cache to the log's offsets, and writes it unless it equals `checkpointed`.
+    pub(super) fn finish_recovery(
+        &mut self,
+        env: &mut Env<'_>,
+        log: Range<Offset>,
+        checkpointed: Option<&EpochCache>,
+    ) {
+        let is_trimmed =
+            self.cache.truncate_from_end(log.end) | self.cache.truncate_from_start(log.start);
+        // An empty log needs no file before its first epoch.
+        let is_current = match checkpointed {
+            Some(checkpointed) => *checkpointed == self.cache,
+            None => self.entries().is_empty() && log.start == log.end,
+        };
+        if is_trimmed || !is_current {
+            self.on_changed(env, log.end);
+        }
+    }
+
+    /// Starts `epoch` at the log end.
+    pub(super) fn assign(&mut self, env: &mut Env<'_>, epoch: Epoch, log_end: Offset) {
+        if self.cache.assign(epoch, log_end) {
+            self.on_changed(env, log_end);
+        }
+    }
+
+    pub(super) fn truncate_from_end(&mut self, env: &mut Env<'_>, offset: Offset, log_end: Offset) {
+        if self.cache.truncate_from_end(offset) {
+            self.on_changed(env, log_end);
+        }
+    }
+
+    pub(super) fn truncate_from_start(&mut self, env: &mut Env<'_>, log: Range<Offset>) {
+        if self.cache.truncate_from_start(log.start) {
+            self.on_changed(env, log.end);
+        }
+    }
+
+    pub(super) fn clear(&mut self, env: &mut Env<'_>, log_end: Offset) {
+        self.cache.clear();
+        self.on_changed(env, log_end);
+    }
+
+    fn on_changed(&mut self, env: &mut Env<'_>, log_end: Offset) {
+        self.is_dirty = true;
+        self.maybe_write(env, log_end);
+    }
+
+    pub(super) fn maybe_write(&mut self, env: &mut Env<'_>, log_end: Offset) {
+        if self.write.is_some() || !self.is_dirty || !env.is_open {
+            return;
+        }
+        self.is_dirty = false;
+        let (file, entries) = (env.storage.new_file(), self.entries().to_vec());
+        let is_in_place = std::mem::take(&mut self.is_file_missing)
+            && log_end == 0
+            && matches!(entries[..], [(_, 0)]);
+        let name = if is_in_place {
+            EPOCH_FILE
+        } else {
+            TEMPORARY_FILE
+        };
+        for op in overwrite(file, env.dir.join(name), encode_epochs(&entries)) {
+            env.submit(op, Pending::Epochs);
+        }
+        self.write = Some(Write {
+            entries,
+            file,
+            is_in_place,
+            step: Step::Write,
+            outstanding: 3,
+            dir_changes: 0,
+        });
+    }
+
+    /// Returns whether a checkpoint became durable.
+    pub(super) fn on_completion(
+        &mut self,
+        env: &mut Env<'_>,
+        durability: &mut Durability,
+        result: Result<OpResult, StorageFault>,
+    ) -> Result<bool, Failure> {
+        let mut write = self
+            .write
+            .take()
+            .expect("a write ends after its operations");
+        if let Err(fault) = result {
+            self.is_dirty = true;
+            env.pending.abandon_epoch_write();
+            env.close(write.file);
+            let path = env.dir.join(EPOCH_FILE);
+            return match write.step {
+                Step::Sync | Step::SyncDir => Err(Failure::Sync(path, fault)),
+                Step::Write | Step::Rename if fault.kind == FaultKind::NoSpace => Ok(false),
+                Step::Write | Step::Rename => Err(Failure::Fault(path, fault)),
+            };
+        }
+        write.outstanding -= 1;
+        if write.outstanding > 0 || write.advance(env, durability) {
+            self.write = Some(write);
+            return Ok(false);
+        }
+        env.close(write.file);
+        self.durable = write.entries;
+        durability.on_dir_synced(write.dir_changes);
+        self.report_durable(env.events);
+        self.maybe_write(env, durability.end());
+        Ok(true)
+    }
+
+    /// Abandons the write in progress and returns its open file.
+    pub(super) fn abandon(&mut self) -> Option<FileId> {
+        self.write.take().map(|write| write.file)
+    }
+
+    fn report_durable(&self, events: &mut Vec<LogEvent>) {
+        if let Some(&(epoch, _)) = self.durable.last() {
+            events.push(LogEvent::EpochRecorded { epoch });
+        }
+    }
+
+    /// Returns the start offset of the first epoch that is not durable.
+    pub(super) fn first_unrecorded(&self) -> Option<Offset> {
+        let is_durable = |(epoch, start): &(Epoch, Offset)| {
+            let found = self.durable.binary_search_by_key(epoch, |entry| entry.0);
+            found.is_ok_and(|at| self.durable[at].1 <= *start)
+        };
+        Some(self.entries().iter().find(|entry| !is_durable(entry))?.1)
+    }
+
+    pub(super) const fn is_idle(&self) -> bool {
+        self.write.is_none() && !self.is_dirty
+    }
+}
+
+impl Deref for Epochs {
+    type Target = EpochCache;
+
+    fn deref(&self) -> &EpochCache {
+        &self.cache
+    }
+}
+
+impl Log {
+    /// Starts `epoch` at the log end (KIP-101).
+    ///
+    /// A new leader records its epoch even if it stays empty. [`LogEvent::EpochRecorded`] follows once that is durable.
+    pub fn assign_epoch(&mut self, cx: &mut LogContext<'_>, epoch: Epoch) {
+        if !self.is_open() {
+            return;
+        }
+        let mut w = self.writer(cx);
+        if w.epochs.latest() >= Some(epoch) {
+            w.epochs.report_durable(w.env.events);
+        } else {
+            w.epochs.assign(&mut w.env, epoch, w.durability.end());
+        }
+    }
+
+    /// Returns whether every epoch is durable in the checkpoint file.
+    #[must_use]
+    pub fn epochs_recorded(&self) -> bool {
+        self.epochs().first_unrecorded().is_none()
+    }
+
+    /// Returns the latest leader epoch.
+    #[must_use]
+    pub fn latest_epoch(&self) -> Option<Epoch> {
+        self.epochs().latest()
+    }
+
+    /// Serves OffsetForLeaderEpoch: the largest known epoch at most `epoch` and its end offset, `None` if there is none.
+    #[must_use]
+    pub fn epoch_end(&self, epoch: Epoch) -> Option<(Epoch, Offset)> {
+        self.epochs().end_of(epoch, self.end())
+    }
+
+    pub(crate) fn epoch_entries(&self) -> &[(Epoch, Offset)] {
+        self.epochs().entries()
+    }
+}
+
+impl Write {
+    /// Submits the next step; returns false after the last.
+    fn advance(&mut self, env: &mut Env<'_>, durability: &Durability) -> bool {
+        let target = SyncTarget {
+            file: self.file,
+            generation: Generation::default(),
+        };
+        let sync = |files, dirs| FileOp::Sync { files, dirs };
+        let (step, op) = match self.step {
+            Step::Write if self.is_in_place => {
+                (Step::SyncDir, sync(vec![target], vec![env.dir.clone()]))
+            }
+            Step::Write => (Step::Sync, sync(vec![target], Vec::new())),
+            Step::Sync => {
+                let (from, to) = (env.dir.join(TEMPORARY_FILE), env.dir.join(EPOCH_FILE));
+                (Step::Rename, FileOp::Rename { from, to })
+            }
+            Step::Rename => (Step::SyncDir, sync(Vec::new(), vec![env.dir.clone()])),
+            Step::SyncDir => return false,
+        };
+        (self.step, self.outstanding, self.dir_changes) = (step, 1, durability.dir_changes());
+        env.submit(op, Pending::Epochs);
+        true
+    }
+}

@@ -1,0 +1,170 @@
+//! The log's entry points for reads. They drive the [`Reader`] and carry out what it returns.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{Finding, Next, Reader, ScrubStep, Source, Walker};
+use crate::{
+    ids::Offset,
+    log::{
+        Log, LogContext, LogState, LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome,
+        ReadRequest, side_files::Failure,
+    },
+    storage::{Completion, OpResult},
+};
+
+impl Log {
+    /// Reads whole batches from `request.offset` on, below `request.limit`.
+    pub fn read(&mut self, cx: &mut LogContext<'_>, request: ReadRequest) -> ReadOutcome {
+        if let Some(outcome) = self.read_without_copy(&request) {
+            return outcome;
+        }
+        let request = request.limited_to(self.written_end());
+        if let Some(slice) = self.reader().tail_cache.read(&request) {
+            return ReadOutcome::Ready(slice);
+        }
+        self.run_reader(cx, |reader, src| {
+            let id = reader.new_job();
+            reader.start_fetch(src, id, request)
+        });
+        ReadOutcome::Pending
+    }
+
+    /// Returns whether [`Self::read`] would start a disk read.
+    pub(crate) fn needs_disk(&self, request: &ReadRequest) -> bool {
+        self.read_without_copy(request).is_none()
+            && self.reader().tail_cache.find(request.offset).is_none()
+    }
+
+    /// Returns the outcome if it is an error, empty, or a file range from the tail index.
+    fn read_without_copy(&self, request: &ReadRequest) -> Option<ReadOutcome> {
+        let (segments, durability) = (self.segments(), self.durability());
+        match self
+            .check_readable()
+            .and_then(|()| request.check_range(segments, durability))
+        {
+            Ok(()) => {
+                let request = request.limited_to(self.written_end());
+                self.reader()
+                    .read_tail(segments, &request)
+                    .map(ReadOutcome::Ready)
+            }
+            Err(error) => Some(ReadOutcome::Failed(error)),
+        }
+    }
+
+    /// Looks up an offset by timestamp. Records below the log start are never found.
+    pub fn lookup_time(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        id: ReadId,
+        target: LookupTarget,
+    ) -> LookupOutcome {
+        if let Err(error) = self.check_readable() {
+            return LookupOutcome::Failed(error);
+        }
+        let (reader, mut src) = self.source(cx);
+        let (outcome, next) = reader.start_lookup(&mut src, id, target);
+        self.follow_up(cx, next);
+        outcome
+    }
+
+    const fn check_readable(&self) -> Result<(), ReadError> {
+        match self.state() {
+            LogState::Open => Ok(()),
+            LogState::Closed | LogState::Opening => Err(ReadError::NotOpen),
+            LogState::Offline | LogState::Deleted => Err(ReadError::Offline),
+        }
+    }
+
+    /// Verifies the next chunk of the log, which exceeds `chunk_bytes` only for a larger batch.
+    pub(crate) fn scrub(&mut self, cx: &mut LogContext<'_>, chunk_bytes: u32) -> ScrubStep {
+        if !self.is_open() || self.is_swapping() {
+            return ScrubStep::Wait;
+        }
+        let (reader, mut src) = self.source(cx);
+        reader.scrub(&mut src, chunk_bytes)
+    }
+
+    pub(in crate::log) fn on_scrub_completion(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        completion: Completion,
+    ) {
+        let (reader, mut src) = self.source(cx);
+        reader.on_scrub_completion(&mut src, completion);
+    }
+
+    pub(crate) fn go_offline_for(&mut self, cx: &mut LogContext<'_>, finding: Finding) {
+        self.go_offline(
+            cx,
+            Failure::Offline(finding.file, Some(finding.at), finding.reason),
+        );
+    }
+
+    /// Restarts the jobs on the segments that compaction has replaced.
+    pub(in crate::log) fn restart_reads(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        replaced: &Range<Offset>,
+    ) {
+        for job in self.source(cx).0.on_segments_replaced(replaced) {
+            self.run_reader(cx, |reader, src| reader.restart(src, &job, replaced.start));
+        }
+    }
+
+    pub(in crate::log) fn run_reader(
+        &mut self,
+        cx: &mut LogContext<'_>,
+        step: impl FnOnce(&mut Reader, &mut Source<'_>) -> Next,
+    ) {
+        let (reader, mut src) = self.source(cx);
+        let next = step(reader, &mut src);
+        self.follow_up(cx, next);
+    }
+
+    fn follow_up(&mut self, cx: &mut LogContext<'_>, next: Next) {
+        match next {
+            Next::Nothing => {}
+            Next::GoOffline(failure) => self.go_offline(cx, failure),
+            Next::Wake(base) => {
+                for id in self.reader().waiting_for_index(base) {
+                    self.run_reader(cx, |reader, src| {
+                        reader.on_read(src, id, Ok(OpResult::Data(Bytes::new())))
+                    });
+                }
+                self.resume_retention(cx);
+            }
+            Next::ResumeRetention => self.resume_retention(cx),
+        }
+    }
+
+    pub(in crate::log) fn source<'a>(
+        &'a mut self,
+        cx: &'a mut LogContext<'_>,
+    ) -> (&'a mut Reader, Source<'a>) {
+        let planted = self.planted();
+        let w = self.writer(cx);
+        (
+            w.reader,
+            Source {
+                env: w.env,
+                segments: w.segments,
+                durability: w.durability,
+                epochs: w.epochs,
+                planted,
+            },
+        )
+    }
+
+    pub(in crate::log) fn walker(&self) -> Walker<'_> {
+        Walker {
+            segments: self.segments(),
+            epochs: self.epochs(),
+            log_end: self.end(),
+            may_have_gaps: self.may_have_gaps(),
+            planted: self.planted(),
+        }
+    }
+}

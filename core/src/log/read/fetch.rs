@@ -1,0 +1,294 @@
+//! Fetches: from the tail index without a disk read, otherwise by an index search and one bounded read.
+//!
+//! Batches that this process has neither written nor verified are checked before they are served. A corrupt one takes the log
+//! offline and is never sent.
+
+use bytes::Bytes;
+
+use super::{
+    Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd, range,
+    slice::Selection,
+    walk::{Seek, feed_offsets},
+};
+use crate::{
+    event::OfflineReason,
+    ids::Offset,
+    log::{
+        FetchSlice, LogEvent, ReadError, ReadRequest, durability::Durability,
+        index_search::IndexSearch, offset_index::OffsetEntry, segment::FileKind,
+        segments::Segments, side_files::offline_reason,
+    },
+    storage::{FileRange, StorageFault},
+};
+
+pub(super) const READ_BYTES_MAX: u32 = 8 << 20;
+/// The smallest read worth its round trip.
+const READ_BYTES_MIN: u32 = 64 << 10;
+const RESUME_POINTS_MAX: usize = 32;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Fetch {
+    pub(super) id: u64,
+    pub(super) request: ReadRequest,
+    pub(super) segment: Offset,
+    generation: u32,
+}
+
+/// What a fetch waits for.
+#[derive(Debug)]
+pub(super) enum Stage {
+    Search(IndexSearch<OffsetEntry>),
+    Data(Cursor),
+    /// The end of a file range that starts at this position.
+    Range(u32, range::Step),
+    Rebuild,
+}
+
+impl Reader {
+    /// Serves a request that is empty, or whose batches are in the tail index.
+    pub(super) fn read_tail(
+        &self,
+        segments: &Segments,
+        request: &ReadRequest,
+    ) -> Option<FetchSlice> {
+        let has_no_room = request.max_bytes == 0 && !request.min_one_batch;
+        if request.offset >= request.limit || has_no_room {
+            return Some(FetchSlice::empty(request.offset));
+        }
+        let span = self.tail_index.find(
+            request.offset,
+            request.range_limit(),
+            request.max_bytes,
+            request.min_one_batch,
+        );
+        let span = span.filter(|span| span.size > 0 || request.limit <= request.settled)?;
+        let log = segments.find(span.segment)?.log;
+        let range = FileRange {
+            file: log.id?,
+            generation: log.generation,
+            at: u64::from(span.position),
+            len: span.size,
+        };
+        Some(FetchSlice::ranged(span.base, span.next, range))
+    }
+
+    pub(super) fn start_fetch(
+        &mut self,
+        src: &mut Source<'_>,
+        id: u64,
+        request: ReadRequest,
+    ) -> Next {
+        if let Err(error) = request.check_range(src.segments, src.durability) {
+            return respond(src, &request, Err(error));
+        }
+        let offset = request.offset;
+        let is_empty = offset >= request.limit.min(src.durability.written_end());
+        let Some(at) = src.segments.floor(offset).filter(|_| !is_empty) else {
+            return respond(src, &request, Ok(FetchSlice::empty(offset)));
+        };
+        let (segment, generation) = (src.segments[at].base, src.segments[at].log.generation.0);
+        let fetch = Fetch {
+            id,
+            request,
+            segment,
+            generation,
+        };
+        let mut points = self.resume_points.iter();
+        let seek = match points.find(|it| (it.offset, it.segment) == (offset, segment)) {
+            Some(point) => Seek::At(src.walker().exact(offset, point.position)),
+            None => src.walker().seek(at, offset),
+        };
+        match seek {
+            Seek::At(cursor) if cursor.is_exact && offset < request.range_limit() => {
+                self.start_range(src, fetch, at, cursor.at)
+            }
+            Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
+            Seek::Search(search) => self.fetch_search(src, fetch, search),
+            Seek::Rebuild => self.fetch_after_rebuild(src, fetch),
+        }
+    }
+
+    pub(super) fn on_fetch_read(
+        &mut self,
+        src: &mut Source<'_>,
+        fetch: Fetch,
+        stage: Stage,
+        result: Result<Bytes, StorageFault>,
+    ) -> Next {
+        if !src.is_unchanged(fetch.segment, fetch.generation) {
+            return self.start_fetch(src, fetch.id, fetch.request);
+        }
+        match stage {
+            Stage::Search(mut search) => {
+                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes, |it| it.relative)) {
+                    self.fetch_search(src, fetch, search)
+                } else {
+                    self.fetch_after_rebuild(src, fetch)
+                }
+            }
+            Stage::Data(cursor) => match result {
+                Ok(bytes) => self.on_fetch_data(src, fetch, cursor, &bytes),
+                Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
+            },
+            Stage::Range(from, step) => self.on_range_read(src, fetch, from, step, result),
+            Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
+        }
+    }
+
+    fn fetch_search(
+        &mut self,
+        src: &mut Source<'_>,
+        fetch: Fetch,
+        search: IndexSearch<OffsetEntry>,
+    ) -> Next {
+        if let Some(read) = src.index_read(fetch.segment, FileKind::OffsetIndex, &search) {
+            return self.submit(
+                src,
+                fetch.id,
+                Job::Fetch(fetch, Stage::Search(search)),
+                read,
+            );
+        }
+        let cursor = src.walker().after_search(fetch.segment, search.floor());
+        self.fetch_data(src, fetch, cursor, 0)
+    }
+
+    pub(super) fn fetch_data(
+        &mut self,
+        src: &mut Source<'_>,
+        fetch: Fetch,
+        mut cursor: Cursor,
+        bytes_min: u32,
+    ) -> Next {
+        let slack = src.env.config.index_interval_bytes.saturating_mul(2);
+        let len = fetch.request.max_bytes.saturating_add(slack);
+        let len = len.clamp(READ_BYTES_MIN, READ_BYTES_MAX).max(bytes_min);
+        match src.data_read(fetch.segment, &mut cursor, len) {
+            Some(read) => self.submit(src, fetch.id, Job::Fetch(fetch, Stage::Data(cursor)), read),
+            None => self.fetch_next_segment(src, fetch, cursor),
+        }
+    }
+
+    fn on_fetch_data(
+        &mut self,
+        src: &mut Source<'_>,
+        fetch: Fetch,
+        mut cursor: Cursor,
+        bytes: &Bytes,
+    ) -> Next {
+        let (request, read_from) = (fetch.request, cursor.at);
+        let mut selected = Selection::new(request.offset);
+        let end = src
+            .walker()
+            .walk(fetch.segment, &mut cursor, bytes, |facts, at, batch| {
+                if facts.last < request.offset {
+                    return Walk::On;
+                }
+                selected.add(&request, facts, at, batch)
+            });
+        match end {
+            _ if selected.size > 0 || selected.is_done => {
+                let segment = src.segments.find_mut(fetch.segment).expect("it was walked");
+                // A range to the end of a verified segment would step over the missing records.
+                if selected.size > 0 && !matches!(end, WalkEnd::Short) {
+                    self.add_resume_point(selected.next, fetch.segment, cursor.at);
+                    let from = u32::try_from(selected.from).expect("a read is below 4 GiB");
+                    segment
+                        .verified
+                        .add(read_from.saturating_add(from), cursor.at);
+                }
+                let range = selected.range(&request, segment, cursor.at);
+                respond(
+                    src,
+                    &request,
+                    Ok(range.unwrap_or_else(|| selected.slice(bytes))),
+                )
+            }
+            WalkEnd::Stopped | WalkEnd::Corrupt if cursor.from_index => {
+                self.fetch_after_rebuild(src, fetch)
+            }
+            WalkEnd::Stopped | WalkEnd::Corrupt => {
+                self.fail_fetch(src, fetch, cursor, OfflineReason::Damaged)
+            }
+            WalkEnd::Short => self.fail_fetch(src, fetch, cursor, OfflineReason::Missing),
+            WalkEnd::More(bytes_min) => {
+                cursor.from_index = false;
+                self.fetch_data(src, fetch, cursor, bytes_min)
+            }
+            WalkEnd::EndOfSegment => self.fetch_next_segment(src, fetch, cursor),
+        }
+    }
+
+    /// Handles a segment that ends before the fetch offset, which only a compaction gap can explain.
+    fn fetch_next_segment(&mut self, src: &mut Source<'_>, fetch: Fetch, cursor: Cursor) -> Next {
+        let at = src.segments.floor(fetch.segment);
+        let at = at.filter(|at| src.env.may_have_gaps && !src.walker().ends_early(*at, &cursor));
+        let Some(offset) = at.and_then(|at| Some(src.segments.get(at + 1)?.base)) else {
+            return self.fail_fetch(src, fetch, cursor, OfflineReason::Missing);
+        };
+        self.start_fetch(
+            src,
+            fetch.id,
+            ReadRequest {
+                offset,
+                ..fetch.request
+            },
+        )
+    }
+
+    fn fetch_after_rebuild(&mut self, src: &mut Source<'_>, fetch: Fetch) -> Next {
+        self.park(fetch.id, Job::Fetch(fetch, Stage::Rebuild));
+        self.rebuild_index(src, fetch.segment)
+    }
+
+    fn fail_fetch(
+        &mut self,
+        src: &Source<'_>,
+        fetch: Fetch,
+        cursor: Cursor,
+        reason: OfflineReason,
+    ) -> Next {
+        let job = Job::Fetch(fetch, Stage::Data(cursor));
+        self.fail(src, fetch.id, job, cursor.at, reason)
+    }
+
+    pub(super) fn add_resume_point(&mut self, offset: Offset, segment: Offset, position: u32) {
+        if self.resume_points.len() >= RESUME_POINTS_MAX {
+            self.resume_points.remove(0);
+        }
+        self.resume_points.push(ResumePoint {
+            offset,
+            segment,
+            position,
+        });
+    }
+}
+
+impl ReadRequest {
+    pub(super) fn limited_to(&self, limit: Offset) -> Self {
+        let limit = self.limit.min(limit);
+        Self { limit, ..*self }
+    }
+
+    pub(super) const fn check_range(
+        &self,
+        segments: &Segments,
+        durability: &Durability,
+    ) -> Result<(), ReadError> {
+        let (start, end) = (segments.start(), durability.end());
+        if self.offset < start || self.offset > end {
+            return Err(ReadError::OutOfRange { start, end });
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn respond(
+    src: &mut Source<'_>,
+    request: &ReadRequest,
+    result: Result<FetchSlice, ReadError>,
+) -> Next {
+    let id = request.id;
+    src.env.events.push(LogEvent::ReadDone { id, result });
+    Next::Nothing
+}

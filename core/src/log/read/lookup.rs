@@ -1,0 +1,355 @@
+//! Finds offsets by timestamp (`offsetsForTimes`): first the segment by its largest timestamp, then the time index, the offset
+//! index, the batches, and the records of one batch.
+
+use bytes::Bytes;
+
+use super::{
+    Cursor, Job, Next, Reader, Source, Walk, WalkEnd,
+    walk::{Seek, feed_offsets, feed_times},
+};
+use crate::{
+    batch::{Records, TimestampOffset, first_at_or_after, max_timestamp},
+    event::OfflineReason,
+    ids::{Epoch, Offset},
+    log::{
+        FoundOffset, LogEvent, LookupOutcome, LookupTarget, ReadError, ReadId,
+        index_search::IndexSearch,
+        memory_index::MaxTimestamp,
+        offset_index::OffsetEntry,
+        scan::{BatchFacts, crc_fits},
+        segment::{FileKind, Indexes},
+        side_files::offline_reason,
+        time_index::TimeEntry,
+    },
+    planted::Planted,
+    storage::StorageFault,
+};
+
+const CHUNK_BYTES: u32 = 256 << 10;
+/// The limit on the decompressed size of one batch.
+pub(crate) const RECORDS_BYTES_MAX: usize = 256 << 20;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Lookup {
+    pub(super) id: u64,
+    pub(super) read_id: ReadId,
+    /// The wanted timestamp; `None` for the largest.
+    pub(super) time: Option<i64>,
+    /// The segment being searched. Earlier ones are ruled out.
+    pub(super) segment: Offset,
+}
+
+/// What a lookup waits for.
+#[derive(Debug)]
+pub(super) enum Stage {
+    MaxTimestamp,
+    TimeIndex(IndexSearch<TimeEntry>, i64),
+    OffsetIndex(IndexSearch<OffsetEntry>),
+    /// Batches of this generation of the segment.
+    Data(Cursor, u32),
+    Rebuild,
+}
+
+impl Reader {
+    pub(super) fn start_lookup(
+        &mut self,
+        src: &mut Source<'_>,
+        read_id: ReadId,
+        target: LookupTarget,
+    ) -> (LookupOutcome, Next) {
+        let edge = |offset, epoch| {
+            let found = FoundOffset {
+                offset,
+                timestamp: -1,
+                epoch,
+            };
+            (LookupOutcome::Ready(Some(found)), Next::Nothing)
+        };
+        let time = match target {
+            LookupTarget::Earliest => {
+                let start = src.segments.start();
+                let epoch = src.epochs.earliest().filter(|(_, first)| *first <= start);
+                return edge(start, epoch.map(|(epoch, _)| epoch));
+            }
+            LookupTarget::Latest => return edge(src.durability.end(), src.epochs.latest()),
+            LookupTarget::MaxTimestamp => None,
+            LookupTarget::Timestamp(time) if src.env.planted.has(Planted::B108) => Some(time + 1),
+            LookupTarget::Timestamp(time) => Some(time),
+        };
+        let Some(first) = src.segments.first() else {
+            return (LookupOutcome::Ready(None), Next::Nothing);
+        };
+        let lookup = Lookup {
+            id: self.new_job(),
+            read_id,
+            time,
+            segment: first.base,
+        };
+        (LookupOutcome::Pending, self.choose_segment(src, lookup))
+    }
+
+    /// Chooses the segment to search. It starts over after each largest timestamp that must be loaded.
+    pub(super) fn choose_segment(&mut self, src: &mut Source<'_>, mut lookup: Lookup) -> Next {
+        let mut best: Option<(Offset, MaxTimestamp)> = None;
+        let first = match lookup.time {
+            None => 0,
+            Some(_) => src.segments.partition_point(|it| it.base < lookup.segment),
+        };
+        for at in first..src.segments.len() {
+            let segment = &src.segments[at];
+            lookup.segment = segment.base;
+            let Some(max) = segment.max_timestamp() else {
+                return match src.max_timestamp_read(at) {
+                    Some(read) => self.submit(
+                        src,
+                        lookup.id,
+                        Job::Lookup(lookup, Stage::MaxTimestamp),
+                        read,
+                    ),
+                    None => self.lookup_after_rebuild(src, lookup),
+                };
+            };
+            match lookup.time {
+                Some(time) if max.timestamp >= time && segment.size > 0 => {
+                    return self.search_time(src, lookup, at, time);
+                }
+                None if best.is_none_or(|(_, best)| max.timestamp > best.timestamp) => {
+                    best = Some((segment.base, max))
+                }
+                Some(_) | None => {}
+            }
+        }
+        match best.filter(|(_, max)| max.timestamp >= 0) {
+            Some((segment, max)) => self.seek_offset(src, Lookup { segment, ..lookup }, max.offset),
+            None => respond(src, lookup, Ok(None)),
+        }
+    }
+
+    pub(super) fn on_lookup_read(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        stage: Stage,
+        result: Result<Bytes, StorageFault>,
+    ) -> Next {
+        match stage {
+            Stage::Rebuild => return self.choose_segment(src, lookup),
+            Stage::MaxTimestamp => {
+                if result.is_ok_and(|entry| src.set_max_timestamp(lookup.segment, &entry)) {
+                    return self.choose_segment(src, lookup);
+                }
+            }
+            Stage::TimeIndex(mut search, time) => {
+                if result.is_ok_and(|bytes| feed_times(&mut search, &bytes)) {
+                    return self.search_time_file(src, lookup, search, time);
+                }
+            }
+            Stage::OffsetIndex(mut search) => {
+                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes, |it| it.relative)) {
+                    return self.search_offset_file(src, lookup, search);
+                }
+            }
+            Stage::Data(cursor, generation) => {
+                return match result {
+                    _ if !src.is_unchanged(lookup.segment, generation) => {
+                        self.choose_segment(src, lookup)
+                    }
+                    Ok(bytes) => self.on_lookup_data(src, lookup, cursor, &bytes),
+                    Err(fault) => self.fail_lookup(src, lookup, cursor, offline_reason(fault)),
+                };
+            }
+        }
+        self.lookup_after_rebuild(src, lookup)
+    }
+
+    fn search_time(&mut self, src: &mut Source<'_>, lookup: Lookup, at: usize, time: i64) -> Next {
+        match &src.segments[at].indexes {
+            Indexes::Memory(index) => {
+                let times = index.times();
+                let after = times.partition_point(|entry| entry.timestamp <= time);
+                let around = (times[..after].last().copied(), times.get(after).copied());
+                self.seek_time(src, lookup, time, around)
+            }
+            Indexes::Files { times, .. } => {
+                let search = IndexSearch::new(time, *times);
+                self.search_time_file(src, lookup, search, time)
+            }
+            Indexes::Broken => self.lookup_after_rebuild(src, lookup),
+        }
+    }
+
+    fn search_time_file(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        search: IndexSearch<TimeEntry>,
+        time: i64,
+    ) -> Next {
+        let Some(read) = src.index_read(lookup.segment, FileKind::TimeIndex, &search) else {
+            return self.seek_time(src, lookup, time, (search.floor(), search.ceiling()));
+        };
+        let job = Job::Lookup(lookup, Stage::TimeIndex(search, time));
+        self.submit(src, lookup.id, job, read)
+    }
+
+    /// No batch before `floor`'s is newer than `floor`, and none up to the offset index entry before `ceiling`'s batch is newer
+    /// than `time`. The scan starts at the later of the two.
+    fn seek_time(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        time: i64,
+        (floor, ceiling): (Option<TimeEntry>, Option<TimeEntry>),
+    ) -> Next {
+        let base = lookup.segment;
+        let is_exact = floor.is_some_and(|floor| floor.timestamp == time);
+        let before = ceiling
+            .filter(|_| !is_exact)
+            .map_or(base, |ceiling| ceiling.offset(base).saturating_sub(1));
+        let from = floor.map_or(base, |floor| floor.offset(base)).max(before);
+        self.seek_offset(src, lookup, from.max(src.segments.start()))
+    }
+
+    fn seek_offset(&mut self, src: &mut Source<'_>, lookup: Lookup, from: Offset) -> Next {
+        let Some(at) = src.segments.index_of(lookup.segment) else {
+            return self.choose_segment(src, lookup);
+        };
+        match src.walker().seek(at, from.max(lookup.segment)) {
+            Seek::At(cursor) => self.lookup_data(src, lookup, cursor, 0),
+            Seek::Search(search) => self.search_offset_file(src, lookup, search),
+            Seek::Rebuild => self.lookup_after_rebuild(src, lookup),
+        }
+    }
+
+    fn search_offset_file(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        search: IndexSearch<OffsetEntry>,
+    ) -> Next {
+        let Some(read) = src.index_read(lookup.segment, FileKind::OffsetIndex, &search) else {
+            let cursor = src.walker().after_search(lookup.segment, search.floor());
+            return self.lookup_data(src, lookup, cursor, 0);
+        };
+        let job = Job::Lookup(lookup, Stage::OffsetIndex(search));
+        self.submit(src, lookup.id, job, read)
+    }
+
+    fn lookup_data(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        mut cursor: Cursor,
+        bytes_min: u32,
+    ) -> Next {
+        let Some(read) = src.data_read(lookup.segment, &mut cursor, CHUNK_BYTES.max(bytes_min))
+        else {
+            return self.lookup_next_segment(src, lookup);
+        };
+        let segment = src.segments.find(lookup.segment).expect("it is being read");
+        let job = Job::Lookup(lookup, Stage::Data(cursor, segment.log.generation.0));
+        self.submit(src, lookup.id, job, read)
+    }
+
+    fn on_lookup_data(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        mut cursor: Cursor,
+        bytes: &Bytes,
+    ) -> Next {
+        let (base, start) = (lookup.segment, src.segments.start());
+        let largest = || Some(src.segments.find(base)?.max_timestamp()?.timestamp);
+        let wanted = lookup.time.or_else(largest).unwrap_or(i64::MAX);
+        let mut found = Ok(None);
+        let end = src
+            .walker()
+            .walk(base, &mut cursor, bytes, |facts, _, batch| {
+                if facts.max_timestamp < wanted || (facts.last < start && lookup.time.is_some()) {
+                    return Walk::On;
+                }
+                if !crc_fits(batch) {
+                    return Walk::Stop;
+                }
+                found = search_batch(batch, facts, lookup.time, start);
+                if found == Ok(None) {
+                    Walk::On
+                } else {
+                    Walk::Stop
+                }
+            });
+        match end {
+            _ if found != Ok(None) => respond(src, lookup, found),
+            WalkEnd::More(bytes_min) => {
+                cursor.from_index = false;
+                self.lookup_data(src, lookup, cursor, bytes_min)
+            }
+            WalkEnd::EndOfSegment => self.lookup_next_segment(src, lookup),
+            WalkEnd::Short => self.fail_lookup(src, lookup, cursor, OfflineReason::Missing),
+            WalkEnd::Corrupt if cursor.from_index => self.lookup_after_rebuild(src, lookup),
+            WalkEnd::Corrupt | WalkEnd::Stopped => {
+                self.fail_lookup(src, lookup, cursor, OfflineReason::Damaged)
+            }
+        }
+    }
+
+    fn lookup_next_segment(&mut self, src: &mut Source<'_>, mut lookup: Lookup) -> Next {
+        if lookup.time.is_none() {
+            return respond(src, lookup, Ok(None));
+        }
+        lookup.segment = lookup.segment.saturating_add(1);
+        self.choose_segment(src, lookup)
+    }
+
+    fn lookup_after_rebuild(&mut self, src: &mut Source<'_>, lookup: Lookup) -> Next {
+        self.park(lookup.id, Job::Lookup(lookup, Stage::Rebuild));
+        self.rebuild_index(src, lookup.segment)
+    }
+
+    fn fail_lookup(
+        &mut self,
+        src: &Source<'_>,
+        lookup: Lookup,
+        cursor: Cursor,
+        reason: OfflineReason,
+    ) -> Next {
+        let job = Job::Lookup(lookup, Stage::Data(cursor, 0));
+        self.fail(src, lookup.id, job, cursor.at, reason)
+    }
+}
+
+fn respond(
+    src: &mut Source<'_>,
+    lookup: Lookup,
+    result: Result<Option<FoundOffset>, ReadError>,
+) -> Next {
+    let id = lookup.read_id;
+    src.env.events.push(LogEvent::LookupDone { id, result });
+    Next::Nothing
+}
+
+/// Searches the records of one batch. If none is as new as the header claims, the header is trusted: otherwise a producer of
+/// such batches could make every lookup decompress all of them.
+fn search_batch(
+    batch: &[u8],
+    facts: &BatchFacts,
+    time: Option<i64>,
+    start: Offset,
+) -> Result<Option<FoundOffset>, ReadError> {
+    let records = Records::open(batch, RECORDS_BYTES_MAX).map_err(|_| ReadError::Unreadable)?;
+    let found = match time {
+        Some(time) => first_at_or_after(&records, time, start),
+        None => max_timestamp(&records),
+    };
+    let (timestamp, offset) = match found.map_err(|_| ReadError::Unreadable)? {
+        Some(TimestampOffset { timestamp, offset }) => (timestamp, offset),
+        None if facts.base < start || records.unpacked_size() == 0 => return Ok(None),
+        None => (facts.max_timestamp, facts.base),
+    };
+    let epoch = Some(facts.epoch).filter(|epoch| *epoch >= Epoch(0));
+    Ok(Some(FoundOffset {
+        offset,
+        timestamp,
+        epoch,
+    }))
+}

@@ -1,0 +1,281 @@
+//! Finds the position of an offset in a segment, and walks its batches from there.
+//!
+//! Each batch must continue its predecessor's offsets and agree with the leader epoch cache. The caller checks the CRC of
+//! the batches that it uses.
+
+use super::Source;
+use crate::{
+    ids::Offset,
+    log::{
+        continuity::may_follow,
+        epoch_cache::EpochCache,
+        index_search::{IndexSearch, SearchStep},
+        memory_index::MaxTimestamp,
+        offset_index::{self, OFFSET_ENTRY_BYTES, OffsetEntry},
+        scan::{BatchFacts, Chain, Found, look},
+        segment::{FileKind, Indexes},
+        segments::Segments,
+        time_index::{TIME_ENTRY_BYTES, TimeEntry},
+    },
+    planted::PlantedSet,
+    storage::FileOp,
+};
+
+/// A position in a segment, at the start of a batch.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::log) struct Cursor {
+    pub(in crate::log) at: u32,
+    pub(in crate::log) chain: Chain,
+    /// The length of the read in flight.
+    pub(super) requested: u32,
+    /// The position came from an index file, which may be corrupt.
+    pub(super) from_index: bool,
+    /// The wanted offset is the base offset of the batch here.
+    pub(super) is_exact: bool,
+}
+
+/// How to find the batch of an offset.
+pub(super) enum Seek {
+    At(Cursor),
+    Search(IndexSearch<OffsetEntry>),
+    Rebuild,
+}
+
+/// Whether a walk continues after a batch.
+pub(in crate::log) enum Walk {
+    On,
+    Stop,
+    /// Stop with the cursor after this batch.
+    StopAfter,
+}
+
+/// Why a walk ended. The cursor is at the batch in question.
+#[derive(Debug)]
+pub(in crate::log) enum WalkEnd {
+    Stopped,
+    Corrupt,
+    /// The file is shorter than it was, or the records after it are missing.
+    Short,
+    /// The next read needs at least this many bytes.
+    More(u32),
+    EndOfSegment,
+}
+
+/// A read-only view of the log that batches are validated against.
+pub(in crate::log) struct Walker<'a> {
+    pub(super) segments: &'a Segments,
+    pub(super) epochs: &'a EpochCache,
+    pub(super) log_end: Offset,
+    pub(super) may_have_gaps: bool,
+    pub(super) planted: PlantedSet,
+}
+
+impl Walker<'_> {
+    /// Returns a cursor for the batch with base offset `offset`, which is known to start at position `at`.
+    pub(in crate::log) const fn exact(&self, offset: Offset, at: u32) -> Cursor {
+        Cursor {
+            at,
+            chain: Chain::at(offset, self.may_have_gaps),
+            requested: 0,
+            from_index: false,
+            is_exact: true,
+        }
+    }
+
+    /// Plans a read of the segment at index `at`. It starts at the index entry before `offset`, as timestamp lookups require.
+    pub(super) fn seek(&self, at: usize, offset: Offset) -> Seek {
+        let base = self.segments[at].base;
+        match &self.segments[at].indexes {
+            _ if offset == base => Seek::At(self.exact(offset, 0)),
+            Indexes::Memory(index) => {
+                Seek::At(self.at_entry(base, offset_index::floor(index.offsets(), base, offset)))
+            }
+            Indexes::Files { offsets: 0, .. } => Seek::At(self.at_entry(base, None)),
+            Indexes::Files { offsets, .. } => {
+                Seek::Search(IndexSearch::new(offset.saturating_sub(base), *offsets))
+            }
+            Indexes::Broken => Seek::Rebuild,
+        }
+    }
+
+    /// Returns a cursor for the result of a search of the offset index file.
+    pub(super) fn after_search(&self, base: Offset, floor: Option<OffsetEntry>) -> Cursor {
+        // A corrupt position past the end would pass for missing data, or for a gap in a compacted log.
+        let written = self
+            .segments
+            .floor(base)
+            .map(|at| self.segments[at].written);
+        let floor = floor.filter(|entry| Some(entry.position) < written);
+        Cursor {
+            from_index: floor.is_some(),
+            ..self.at_entry(base, floor)
+        }
+    }
+
+    fn at_entry(&self, base: Offset, entry: Option<OffsetEntry>) -> Cursor {
+        let mut cursor = self.exact(base, 0);
+        cursor.is_exact = false;
+        if let Some(entry) = entry {
+            cursor.at = entry.position;
+            cursor.chain = Chain::ending(entry.offset(base), self.may_have_gaps);
+        }
+        cursor
+    }
+
+    /// Passes `visit` each batch in `bytes`, which were read at the cursor, with its position in them.
+    pub(in crate::log) fn walk(
+        &self,
+        base: Offset,
+        cursor: &mut Cursor,
+        bytes: &[u8],
+        mut visit: impl FnMut(&BatchFacts, usize, &[u8]) -> Walk,
+    ) -> WalkEnd {
+        let at = self
+            .segments
+            .index_of(base)
+            .expect("the caller checked the segment");
+        let written = self.segments[at].written;
+        let segment_end = self.segments.end_of(at, self.log_end);
+        let is_short = u32::try_from(bytes.len()) != Ok(cursor.requested);
+        let mut within = 0_usize;
+        loop {
+            let left = written.saturating_sub(cursor.at);
+            if left == 0 && self.ends_early(at, cursor) {
+                return WalkEnd::Short;
+            } else if left == 0 {
+                return WalkEnd::EndOfSegment;
+            }
+            let rest = bytes.get(within..).unwrap_or_default();
+            let facts = match look(rest, u64::from(left)) {
+                Found::Batch(facts) => facts,
+                Found::Cut { .. } if is_short => return WalkEnd::Short,
+                Found::Cut { need } => return WalkEnd::More(need),
+                Found::Bad => return self.on_invalid_batch(base, cursor),
+            };
+            let size = usize::try_from(facts.size).unwrap_or(0);
+            let epoch = self.epochs.epoch_for(facts.base);
+            let agrees = epoch.is_none_or(|epoch| epoch == facts.epoch);
+            if !agrees || facts.next() > segment_end || !cursor.chain.accept(&facts) {
+                return self.on_invalid_batch(base, cursor);
+            }
+            match visit(&facts, within, &rest[..size]) {
+                Walk::On => {}
+                Walk::Stop => return WalkEnd::Stopped,
+                Walk::StopAfter => {
+                    cursor.at += facts.size;
+                    return WalkEnd::Stopped;
+                }
+            }
+            within += size;
+            cursor.at = cursor.at.saturating_add(facts.size);
+        }
+    }
+
+    /// The active segment's index is loaded unverified and cannot be rebuilt in service, so a wrong entry restarts the walk.
+    fn on_invalid_batch(&self, base: Offset, cursor: &mut Cursor) -> WalkEnd {
+        if cursor.from_index || cursor.chain.next().is_some() {
+            return WalkEnd::Corrupt;
+        }
+        *cursor = self.at_entry(base, None);
+        WalkEnd::More(0)
+    }
+
+    /// Returns whether records are missing after the segment at index `at`. `cursor` is after its last written batch.
+    pub(in crate::log) fn ends_early(&self, at: usize, cursor: &Cursor) -> bool {
+        let (Some(end), Some(next)) = (cursor.chain.next(), self.segments.get(at + 1)) else {
+            return false;
+        };
+        cursor.at == self.segments[at].size
+            && !may_follow(end, next.base, self.may_have_gaps, self.planted)
+    }
+}
+
+impl Source<'_> {
+    /// Returns the next read of a walk; `None` at the end of the segment, or if it was deleted.
+    pub(in crate::log) fn data_read(
+        &mut self,
+        base: Offset,
+        cursor: &mut Cursor,
+        bytes_max: u32,
+    ) -> Option<FileOp> {
+        let segment = self.segments.find_mut(base)?;
+        let file = segment.open(&mut self.env, FileKind::Log);
+        let left = segment.written.checked_sub(cursor.at)?;
+        cursor.requested = bytes_max.min(left);
+        (left > 0).then(|| FileOp::Read {
+            file,
+            at: u64::from(cursor.at),
+            len: cursor.requested,
+        })
+    }
+
+    /// Returns the next read of an index search; `None` when it is over, or if the segment was deleted.
+    pub(super) fn index_read<E: Copy>(
+        &mut self,
+        base: Offset,
+        kind: FileKind,
+        search: &IndexSearch<E>,
+    ) -> Option<FileOp> {
+        let SearchStep::Read { first, count } = search.step() else {
+            return None;
+        };
+        Some(self.entries_read(self.segments.floor(base)?, kind, first, count))
+    }
+
+    /// Returns the read of a segment's last time index entry; `None` if its indexes must be rebuilt first.
+    pub(super) fn max_timestamp_read(&mut self, at: usize) -> Option<FileOp> {
+        let Indexes::Files { times, .. } = self.segments[at].indexes else {
+            return None;
+        };
+        Some(self.entries_read(at, FileKind::TimeIndex, times.checked_sub(1)?, 1))
+    }
+
+    fn entries_read(&mut self, at: usize, kind: FileKind, first: u32, count: u32) -> FileOp {
+        FileOp::Read {
+            file: self.segments.at_mut(at).open(&mut self.env, kind),
+            at: u64::from(first) * u64::from(kind.entry_bytes()),
+            len: count.saturating_mul(kind.entry_bytes()),
+        }
+    }
+
+    /// Takes a segment's largest timestamp from its last time index entry; false if that is invalid.
+    pub(super) fn set_max_timestamp(&mut self, base: Offset, entry: &[u8]) -> bool {
+        // Retention may have deleted the segment meanwhile.
+        let Some(at) = self.segments.index_of(base) else {
+            return true;
+        };
+        let end = self.segments.end_of(at, self.durability.end());
+        let max = TimeEntry::decode(entry)
+            .map(|entry| MaxTimestamp {
+                timestamp: entry.timestamp,
+                offset: entry.offset(base),
+            })
+            .filter(|max| max.timestamp >= 0 && max.offset < end);
+        self.segments.at_mut(at).max = max;
+        max.is_some()
+    }
+}
+
+/// Feeds offset index entries to a search by `key`; false if they are corrupt.
+pub(super) fn feed_offsets(
+    search: &mut IndexSearch<OffsetEntry>,
+    bytes: &[u8],
+    key: fn(&OffsetEntry) -> u32,
+) -> bool {
+    let entries: Vec<_> = bytes
+        .chunks_exact(OFFSET_ENTRY_BYTES)
+        .filter_map(OffsetEntry::decode)
+        .collect();
+    entries.is_sorted_by(|a, b| a.position < b.position)
+        && search.feed(&entries, |entry| key(entry).into())
+}
+
+/// Feeds time index entries to a search; false if they are corrupt.
+pub(super) fn feed_times(search: &mut IndexSearch<TimeEntry>, bytes: &[u8]) -> bool {
+    let entries: Vec<_> = bytes
+        .chunks_exact(TIME_ENTRY_BYTES)
+        .filter_map(TimeEntry::decode)
+        .collect();
+    entries.is_sorted_by(|a, b| a.relative < b.relative)
+        && search.feed(&entries, |entry| entry.timestamp)
+}

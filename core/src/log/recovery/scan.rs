@@ -1,0 +1,387 @@
+//! Reads the indexes up to the recovery point, verifies every batch after it, and truncates a torn tail.
+
+use std::mem::take;
+
+use bytes::Bytes;
+
+use super::{Progress, Recovery, Slot, Step};
+use crate::{
+    event::{Event, OfflineReason},
+    ids::Offset,
+    log::{
+        append::Writer,
+        continuity::may_follow,
+        memory_index::MemoryIndex,
+        offset_index,
+        scan::{BatchFacts, Chain, Found, HEADER_BYTES, crc_fits, look},
+        segment::{FileKind, Indexes, index_batch},
+        side_files::Failure,
+        time_index,
+    },
+    planted::Planted,
+    storage::{FileOp, WriteData},
+};
+
+const CHUNK_BYTES: u32 = 1 << 20;
+
+/// The scan's position in the current segment.
+#[derive(Debug)]
+pub(super) struct Scan {
+    position: u32,
+    requested: u32,
+    chain: Chain,
+    /// The position came from an index, which may be corrupt.
+    from_index: bool,
+    has_batches: bool,
+    /// The shutdown was clean, and the last batches are read only to confirm the log end.
+    only_verifies_end: bool,
+}
+
+impl Default for Scan {
+    fn default() -> Self {
+        Self {
+            position: 0,
+            requested: 0,
+            chain: Chain::at(0, false),
+            from_index: false,
+            has_batches: false,
+            only_verifies_end: false,
+        }
+    }
+}
+
+enum ChunkEnd {
+    /// The next read needs at least this many bytes.
+    More(u32),
+    EndOfFile,
+    Corrupt,
+    /// The truncation offset is reached.
+    Stop,
+}
+
+impl Recovery {
+    pub(super) fn open_segment(&mut self, w: &mut Writer<'_>) {
+        let segment = w.segments.at_mut(self.at);
+        for kind in FileKind::ALL {
+            if segment.handle(kind).id.is_none() {
+                let (file, path) = (w.env.storage.new_file(), segment.path(w.env.dir, kind));
+                segment.handle_mut(kind).id = Some(file);
+                // A missing index is created, then rebuilt.
+                let create =
+                    kind != FileKind::Log && !matches!(segment.indexes, Indexes::Files { .. });
+                self.submit(
+                    &mut w.env,
+                    FileOp::Open { file, path, create },
+                    Slot::Required(kind),
+                );
+            }
+        }
+    }
+
+    /// Reads the current segment's first batch header, and its indexes unless they are in memory.
+    pub(super) fn read_indexes(&mut self, w: &mut Writer<'_>) {
+        self.step = Step::Indexes;
+        self.open_segment(w);
+        let segment = &w.segments[self.at];
+        let mut read = |kind, len, slot| {
+            let file = segment.handle(kind).id.expect("the segment was opened");
+            self.submit(&mut w.env, FileOp::Read { file, at: 0, len }, slot);
+        };
+        if segment.size > 0 {
+            let len = u32::try_from(HEADER_BYTES).unwrap_or(0);
+            read(FileKind::Log, len, Slot::FirstHeader);
+        }
+        if let Indexes::Files { offsets, times } = segment.indexes {
+            for (kind, entries, slot) in [
+                (FileKind::OffsetIndex, offsets, Slot::OffsetIndex),
+                (FileKind::TimeIndex, times, Slot::TimeIndex),
+            ] {
+                read(kind, entries.saturating_mul(kind.entry_bytes()), slot);
+            }
+        }
+    }
+
+    /// Decides from the indexes where the scan starts, if one is needed.
+    pub(super) fn on_indexes_read(&mut self, w: &mut Writer<'_>) -> Option<Progress> {
+        let segment = w.segments.at_mut(self.at);
+        let (base, is_empty, point) = (segment.base, segment.size == 0, self.recovery_point);
+        let first = BatchFacts::read(&take(&mut self.reads.first_header));
+        segment.first_timestamp = first.map(|facts| facts.max_timestamp);
+        let before = self.stop_at.unwrap_or(point);
+        if let Some(index) = segment.memory_mut() {
+            // Only a truncation finds an index in memory, and can trust it.
+            let last_entry = index.truncate_to(before);
+            self.start_scan(w, last_entry);
+            return None;
+        }
+        let was_broken = matches!(segment.indexes, Indexes::Broken) && !is_empty;
+        let log_len = u64::from(segment.size);
+        let (mut offsets, offsets_valid) =
+            offset_index::decode_prefix(&take(&mut self.reads.offset_index), log_len);
+        let (mut times, times_valid) = time_index::decode_prefix(&take(&mut self.reads.time_index));
+        let is_valid = offsets_valid && times_valid && !was_broken;
+        // The indexes reveal a stale recovery point only if entries follow it. The flushed offset always does.
+        let is_clean = !self.is_recovered
+            && is_valid
+            && offsets.last().is_none_or(|it| it.offset(base) < point)
+            && times.last().is_none_or(|it| it.offset(base) < point)
+            && self.flushed <= point
+            && is_empty == (point == base)
+            && is_empty == times.is_empty()
+            && first.is_none_or(|facts| facts.base == base);
+        // If its last segment were missing, the next append would turn the loss into a valid gap.
+        self.scan.only_verifies_end = is_clean && w.env.may_have_gaps && !is_empty;
+        if is_clean && !self.scan.only_verifies_end {
+            let indexed = offsets.last().map_or(0, |entry| u64::from(entry.position));
+            let index = MemoryIndex::resume(base, offsets, times, log_len - indexed);
+            segment.indexes = Indexes::Memory(Box::new(index));
+            self.end = point;
+            return Some(self.done());
+        }
+        offsets.retain(|entry| entry.offset(base) < before);
+        if !times_valid {
+            // Scan from the last trustworthy time entry. Either of two entries that are out of order may be the corrupt one.
+            times.pop();
+            let last = times.last().map(|entry| entry.relative);
+            offsets.retain(|entry| Some(entry.relative) <= last);
+        }
+        let last = offsets.last().copied();
+        times.retain(|entry| last.is_some_and(|last| entry.relative <= last.relative));
+        if !is_valid {
+            segment.report_rebuild(&mut w.env);
+        }
+        segment.indexes = Indexes::Memory(Box::new(MemoryIndex::resume(base, offsets, times, 0)));
+        self.start_scan(w, last.map(|entry| (entry.position, entry.offset(base))));
+        None
+    }
+
+    /// Starts at the position and last offset of an index entry, or at the start of the segment.
+    fn start_scan(&mut self, w: &mut Writer<'_>, entry: Option<(u32, Offset)>) {
+        let (segment, may_have_gaps) = (w.segments.at_mut(self.at), w.env.may_have_gaps);
+        (self.step, self.is_recovered, self.end) = (Step::Scan, true, segment.base);
+        (self.scan.position, self.scan.chain) = match entry {
+            Some((position, last)) => (position, Chain::ending(last, may_have_gaps)),
+            None => (0, Chain::at(segment.base, may_have_gaps)),
+        };
+        self.scan.from_index = entry.is_some();
+        if self.scan.position == 0 {
+            segment.first_timestamp = None;
+        }
+        self.truncate_indexes(w);
+        self.read_chunk(w, CHUNK_BYTES);
+    }
+
+    /// Truncates the index files to the entries in memory.
+    fn truncate_indexes(&mut self, w: &mut Writer<'_>) {
+        let segment = w.segments.at_mut(self.at);
+        let (offsets, times) = segment.memory().expect("the scan has an index").file_lens();
+        for (kind, len) in [
+            (FileKind::OffsetIndex, offsets),
+            (FileKind::TimeIndex, times),
+        ] {
+            let (generation, file) = (segment.handle_mut(kind).bump(), segment.handle(kind).id);
+            let index = segment.memory_mut().expect("the scan has an index");
+            index.cut_submitted(kind, generation);
+            if let Some(file) = file {
+                // The step waits for it, so it completes before any flush.
+                index.cut_completed(kind, generation);
+                self.submit(
+                    &mut w.env,
+                    FileOp::Truncate { file, len },
+                    Slot::Required(kind),
+                );
+            }
+        }
+    }
+
+    fn read_chunk(&mut self, w: &mut Writer<'_>, bytes_max: u32) {
+        let segment = &w.segments[self.at];
+        let len = bytes_max.min(segment.size - self.scan.position);
+        self.scan.requested = len;
+        self.reads.chunk = Bytes::new();
+        if let Some(file) = segment.log.id.filter(|_| len > 0) {
+            let at = u64::from(self.scan.position);
+            self.submit(&mut w.env, FileOp::Read { file, at, len }, Slot::Chunk);
+        }
+    }
+
+    pub(super) fn on_chunk_read(&mut self, w: &mut Writer<'_>) -> Result<(), Failure> {
+        let (chunk, from) = (take(&mut self.reads.chunk), self.scan.position);
+        let end = self.walk_chunk(w, &chunk);
+        self.rewrite(w, from, &chunk);
+        match end {
+            ChunkEnd::More(bytes_min) => self.read_chunk(w, bytes_min.max(CHUNK_BYTES)),
+            ChunkEnd::EndOfFile => self.next_segment(w)?,
+            ChunkEnd::Corrupt if self.scan.from_index => {
+                // The index may be the corrupt part, so the segment is read from its start.
+                let segment = w.segments.at_mut(self.at);
+                segment.report_rebuild(&mut w.env);
+                segment.indexes = Indexes::Memory(Box::new(MemoryIndex::new(segment.base)));
+                self.start_scan(w, None);
+            }
+            ChunkEnd::Corrupt => self.end_scan(w, OfflineReason::Damaged)?,
+            ChunkEnd::Stop => {
+                self.recovery_point = self.recovery_point.min(self.end);
+                self.flushed = self.flushed.min(self.end);
+                self.end_scan(w, OfflineReason::Damaged)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Rewrites the valid batches above the flushed offset in place. A failed fsync before the restart may have left their pages
+    /// marked clean, so that another fsync alone would not write them.
+    fn rewrite(&mut self, w: &mut Writer<'_>, from: u32, chunk: &Bytes) {
+        let is_unflushed = self.stop_at.is_none() && self.end > self.flushed;
+        let valid = (self.scan.position - from) as usize;
+        if let Some(file) = w.segments[self.at].log.id
+            && is_unflushed
+            && valid > 0
+            && !self.planted.has(Planted::B46)
+        {
+            let (at, data) = (u64::from(from), WriteData::from_body(chunk.slice(..valid)));
+            self.submit(&mut w.env, FileOp::Write { file, at, data }, Slot::Rewrite);
+        }
+    }
+
+    /// Advances the scan past the valid batches of a chunk.
+    fn walk_chunk(&mut self, w: &mut Writer<'_>, mut chunk: &[u8]) -> ChunkEnd {
+        let size = w.segments[self.at].size;
+        let is_short = u32::try_from(chunk.len()) != Ok(self.scan.requested);
+        loop {
+            let left = size - self.scan.position;
+            if left == 0 {
+                return ChunkEnd::EndOfFile;
+            }
+            let facts = match look(chunk, u64::from(left)) {
+                Found::Batch(facts) => facts,
+                Found::Cut { need } if !is_short => return ChunkEnd::More(need),
+                Found::Cut { .. } | Found::Bad => return ChunkEnd::Corrupt,
+            };
+            let (batch, rest) = chunk.split_at(facts.size as usize);
+            if !self.scan.chain.accept(&facts)
+                || !crc_fits(batch)
+                || !self.is_epoch_valid(&facts, w.segments.start())
+            {
+                return ChunkEnd::Corrupt;
+            }
+            if self.stop_at.is_some_and(|stop| facts.next() > stop) {
+                return ChunkEnd::Stop;
+            }
+            if facts.next() > self.recovery_point {
+                w.producers.on_recovered(batch);
+            }
+            self.accept_batch(w, &facts);
+            chunk = rest;
+        }
+    }
+
+    /// Checks a batch's leader epoch, which its CRC does not cover.
+    fn is_epoch_valid(&self, facts: &BatchFacts, log_start: Offset) -> bool {
+        let checkpoint = self.checkpointed_epochs.as_ref();
+        // An epoch above all known ones would make the log reject every later append.
+        let latest = self.leader_epoch.max(checkpoint.and_then(|it| it.latest()));
+        let is_future =
+            self.stop_at.is_none() && self.leader_epoch.is_some() && Some(facts.epoch) > latest;
+        // The checkpoint does not cover a batch that straddles the log start.
+        let expected = checkpoint
+            .filter(|_| (log_start..self.recovery_point).contains(&facts.base))
+            .and_then(|it| it.epoch_for(facts.base));
+        !is_future && expected.is_none_or(|epoch| epoch == facts.epoch)
+    }
+
+    fn accept_batch(&mut self, w: &mut Writer<'_>, facts: &BatchFacts) {
+        let (segment, scan) = (w.segments.at_mut(self.at), &mut self.scan);
+        if scan.position == 0 {
+            segment.first_timestamp = Some(facts.max_timestamp);
+        }
+        let index = segment.memory_mut().expect("the scan has an index");
+        index_batch(index, facts, scan.position, w.env.config);
+        if !std::mem::replace(&mut scan.has_batches, true) {
+            w.epochs.start_recovery(facts.base);
+        }
+        // An offset gap belongs to the epoch of the batch after it.
+        let epoch_start = if scan.from_index {
+            facts.base
+        } else {
+            self.end
+        };
+        w.epochs.on_recovered_batch(facts.epoch, epoch_start);
+        if self.stop_at.is_none() && !scan.only_verifies_end {
+            w.reader.index_batch(facts, segment.base, scan.position);
+        }
+        scan.from_index = false;
+        scan.position += facts.size;
+        self.end = facts.next();
+    }
+
+    fn next_segment(&mut self, w: &mut Writer<'_>) -> Result<(), Failure> {
+        let next = w.segments.get(self.at + 1).map(|next| next.base);
+        // Above the flushed offset, any gap is a lost write.
+        let continues = |base: &Offset| {
+            let may_have_gaps = w.env.may_have_gaps && *base <= self.flushed;
+            may_follow(self.end, *base, may_have_gaps, self.planted)
+        };
+        let Some(base) = next.filter(continues) else {
+            return self.end_scan(w, OfflineReason::Missing);
+        };
+        (self.at, self.scan.position, self.end) = (self.at + 1, 0, base);
+        self.scan.chain.skip_to(base);
+        self.open_segment(w);
+        w.segments.at_mut(self.at).indexes = Indexes::Memory(Box::new(MemoryIndex::new(base)));
+        self.truncate_indexes(w);
+        self.read_chunk(w, CHUNK_BYTES);
+        Ok(())
+    }
+
+    /// The valid batches end here. Below the flushed offset that is corruption; above it, a torn tail to truncate.
+    fn end_scan(&mut self, w: &mut Writer<'_>, reason: OfflineReason) -> Result<(), Failure> {
+        let (position, len) = (self.scan.position, u64::from(self.scan.position));
+        let path = w.segments[self.at].path(w.env.dir, FileKind::Log);
+        if self.end < self.flushed && !self.planted.has(Planted::B47) {
+            return Err(Failure::Offline(path, Some(len), reason));
+        }
+        self.step = Step::Truncate;
+        let later = w.segments.split_off(self.at + 1);
+        let segment = w.segments.at_mut(self.at);
+        let mut lost = u64::from(segment.size - position);
+        self.is_truncated = lost > 0 || !later.is_empty();
+        if lost > 0 {
+            (segment.size, segment.written) = (position, position);
+            segment.verified.truncate(position);
+            segment.log.bump();
+            if let Some(file) = segment.log.id {
+                self.submit(
+                    &mut w.env,
+                    FileOp::Truncate { file, len },
+                    Slot::Required(FileKind::Log),
+                );
+            }
+        }
+        for segment in later {
+            lost += u64::from(segment.size);
+            self.remove_segment(w, segment);
+        }
+        if w.segments.start() > self.end && (self.stop_at.is_none() || w.env.may_have_gaps) {
+            // The log start is above the records that survived, so the log restarts there, empty.
+            for segment in w.segments.split_off(0) {
+                self.remove_segment(w, segment);
+            }
+            w.reader.clear_tail_index();
+            self.end = w.segments.start();
+        }
+        if self.scan.only_verifies_end && !self.is_truncated && self.end == self.recovery_point {
+            self.is_recovered = false;
+        }
+        if lost > 0 && self.stop_at.is_none() {
+            w.env.emit(Event::TailCut {
+                partition: w.env.partition.clone(),
+                file: path,
+                at: len,
+                bytes: lost,
+                end: self.end,
+            });
+        }
+        Ok(())
+    }
+}

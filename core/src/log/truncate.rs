@@ -1,0 +1,66 @@
+//! Truncation of an open log.
+
+use super::{Log, LogContext, LogEvent, ReadError, recovery::Recovery};
+use crate::ids::Offset;
+
+impl Log {
+    /// Removes every batch that has a record at or above `offset`; [`LogEvent::Truncated`] follows.
+    ///
+    /// The checkpointed recovery point and flushed offset must already be durable at or below the new log end, which is
+    /// `offset` if a batch starts there. After a crash in the middle, only the records below it are certain.
+    pub fn truncate_to(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+        if !self.is_open() {
+            return;
+        }
+        if offset < self.start() {
+            return self.truncate_fully_and_start_at(cx, offset);
+        }
+        let (end, topic_id, planted) = (self.end(), self.topic_id(), self.planted());
+        let mut w = self.writer(cx);
+        w.durability.invalidate_flushes();
+        // Empty epochs are removed even if no record is.
+        w.epochs.truncate_from_end(&mut w.env, offset, end);
+        if offset >= end {
+            return cx.events.push(LogEvent::Truncated { end });
+        }
+        let oldest_write = w.durability.write_segments().next();
+        self.cancel_work(cx, offset);
+        let mut w = self.writer(cx);
+        w.durability.truncate(offset);
+        let truncation = Recovery::truncate(&mut w, offset, oldest_write, topic_id, planted);
+        self.start_truncation(cx, truncation);
+    }
+
+    /// Removes all records and restarts the log at `offset`.
+    ///
+    /// The checkpointed recovery point and flushed offset must already be durable at or below both `offset` and the old log
+    /// start. A crash in the middle may leave any subset of the old segments.
+    pub fn truncate_fully_and_start_at(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+        if !self.is_open() {
+            return;
+        }
+        self.cancel_work(cx, offset);
+        let mut w = self.writer(cx);
+        w.durability.invalidate_flushes();
+        w.durability.truncate_fully(w.segments.start(), offset);
+        w.segments.discard_all(&mut w.env, w.durability, offset);
+        w.reader.clear_caches();
+        w.epochs.clear(&mut w.env, offset);
+        w.segments
+            .expedite_deletions(&mut w.env, w.durability, w.producers);
+        w.producers.clear(offset);
+        self.poll_producers(cx);
+        self.writer(cx).durability.maybe_lift_checkpoint_limit();
+        cx.events.push(LogEvent::Truncated { end: offset });
+    }
+
+    fn cancel_work(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+        let w = self.writer(cx);
+        // Operations on one file are ordered, so the truncation runs after these writes.
+        w.durability.abandon_writes();
+        w.reader.truncate_caches(offset);
+        w.reader.truncate_scrub(offset);
+        w.reader.cancel(w.env.events, ReadError::NotOpen);
+        self.truncate_cleaner(cx, offset);
+    }
+}
