@@ -7,7 +7,7 @@ use super::{
     epochs::Epochs,
     producers::Producers,
     read::Reader,
-    scan::{BatchFacts, HEADER_BYTES},
+    scan::{BatchMetadata, HEADER_BYTES},
     segments::Segments,
     side_files::Failure,
 };
@@ -62,7 +62,7 @@ impl Log {
         batch: AppendBatch,
     ) -> Result<Appended, AppendError> {
         self.check_appendable()?;
-        let facts = BatchFacts::read(&batch.head).ok_or(AppendError::Malformed)?;
+        let facts = BatchMetadata::read(&batch.head).ok_or(AppendError::Malformed)?;
         let (expected, found) = (self.end(), facts.base);
         if found < expected || (found > expected && !self.may_have_gaps()) {
             return Err(AppendError::Unordered { expected, found });
@@ -90,7 +90,7 @@ impl Log {
         batch: AppendBatch,
         tracks_producer: bool,
     ) -> Result<Appended, AppendError> {
-        let facts = BatchFacts::read(&batch.head)
+        let facts = BatchMetadata::read(&batch.head)
             .filter(|facts| usize::try_from(facts.size) == Ok(HEADER_BYTES + batch.body.len()))
             .ok_or(AppendError::Malformed)?;
         let header = BatchHeader::read(&batch.head).ok();

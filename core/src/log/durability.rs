@@ -11,7 +11,7 @@ use super::{
     epochs::Epochs,
     memory_index::SyncedIndex,
     producers::Producers,
-    scan::BatchFacts,
+    scan::BatchMetadata,
     segment::FileKind,
     segments::{BatchWrite, Segments},
     side_files::Failure,
@@ -130,7 +130,7 @@ impl Durability {
     }
 
     /// Advances the log end past a batch whose write was submitted.
-    pub(super) fn on_append(&mut self, write: BatchWrite, facts: &BatchFacts) {
+    pub(super) fn on_append(&mut self, write: BatchWrite, facts: &BatchMetadata) {
         assert!(facts.base >= self.end, "a batch overlaps the log");
         self.writes.push_back(InFlight {
             write,
@@ -236,7 +236,7 @@ impl Durability {
             }
             if times || offsets {
                 self.flushing_indexes
-                    .push((id, segment.base, index.synced_by_now()));
+                    .push((id, segment.base, index.sync_target()));
             }
         }
         set.files.extend(self.metadata_sync_target());

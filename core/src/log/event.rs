@@ -10,7 +10,7 @@ use crate::{
     time::{Now, Timestamp},
 };
 
-use super::scan::{BatchFacts, HEADER_BYTES};
+use super::scan::{BatchMetadata, HEADER_BYTES};
 
 /// The environment of a call into a log: the time, the storage queue and the event sink.
 #[derive(Debug)]
@@ -145,7 +145,7 @@ impl AppendBatch {
     #[must_use]
     pub fn split(bytes: &Bytes) -> Option<Self> {
         let head = *bytes.first_chunk::<HEADER_BYTES>()?;
-        let facts = BatchFacts::read(&head)?;
+        let facts = BatchMetadata::read(&head)?;
         (usize::try_from(facts.size).ok()? == bytes.len()).then(|| Self {
             head,
             body: bytes.slice(HEADER_BYTES..),

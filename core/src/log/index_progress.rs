@@ -52,36 +52,36 @@ impl Progress {
         }
         self.written = self.written.min(len);
         self.durable = self.durable.min(len);
-        self.cut_to_written();
+        self.truncate_to_written();
         true
     }
 
     /// Records that the file is about to be truncated to its completed writes.
-    pub(super) const fn cut_to_written(&mut self) {
+    pub(super) const fn truncate_to_written(&mut self) {
         self.submitted = self.written;
         self.extent = self.written;
     }
 
     /// Records a submitted truncation, after which the file has this generation.
-    pub(super) const fn cut_submitted(&mut self, generation: u32) {
+    pub(super) const fn on_truncation_submitted(&mut self, generation: u32) {
         self.truncation = Some(generation);
         self.is_truncation_done = false;
     }
 
     /// Records that this truncation and all earlier ones completed.
-    pub(super) fn cut_completed(&mut self, generation: u32) {
+    pub(super) fn on_truncation_completed(&mut self, generation: u32) {
         self.is_truncation_done |= self.truncation == Some(generation);
     }
 
     /// Records that a truncation is durable, or that the file did not exist.
-    pub(super) fn cut_over(&mut self, generation: Option<u32>) {
+    pub(super) fn on_truncation_durable(&mut self, generation: Option<u32>) {
         if generation.is_some() && self.truncation == generation {
             self.truncation = None;
         }
     }
 
     /// Returns the truncation that an fsync submitted now would make durable.
-    pub(super) const fn completed_cut(&self) -> Option<u32> {
+    pub(super) const fn completed_truncation(&self) -> Option<u32> {
         if self.is_truncation_done {
             self.truncation
         } else {
@@ -91,7 +91,7 @@ impl Progress {
 
     /// Returns whether the file needs an fsync.
     pub(super) const fn is_unsynced(&self) -> bool {
-        self.written > self.durable || self.completed_cut().is_some()
+        self.written > self.durable || self.completed_truncation().is_some()
     }
 
     /// Returns whether the file durably contains exactly this many entries.

@@ -27,7 +27,7 @@ pub(super) struct MaxTimestamp {
 
 /// The index state before an append, used to roll back a failed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct IndexMark {
+pub(super) struct IndexSavepoint {
     offsets: usize,
     times: usize,
     bytes_since: u64,
@@ -119,8 +119,8 @@ impl MemoryIndex {
     }
 
     /// Returns the state to restore if the write of the next batch fails.
-    pub(super) const fn mark(&self) -> IndexMark {
-        IndexMark {
+    pub(super) const fn mark(&self) -> IndexSavepoint {
+        IndexSavepoint {
             offsets: self.offsets.len(),
             times: self.times.len(),
             bytes_since: self.bytes_since,
@@ -129,7 +129,7 @@ impl MemoryIndex {
     }
 
     /// Rolls back to `mark`. Returns the lengths to truncate the offset and time index files to, if they need it.
-    pub(super) fn restore(&mut self, mark: IndexMark) -> (Option<u64>, Option<u64>) {
+    pub(super) fn restore(&mut self, mark: IndexSavepoint) -> (Option<u64>, Option<u64>) {
         self.offsets.truncate(mark.offsets);
         self.times.truncate(mark.times);
         self.bytes_since = mark.bytes_since;
@@ -155,7 +155,7 @@ impl MemoryIndex {
             .times
             .partition_point(|entry| last.is_some_and(|last| entry.relative <= last.relative));
         let max = times.checked_sub(1).map(|at| self.times[at]);
-        let mark = IndexMark {
+        let mark = IndexSavepoint {
             offsets,
             times,
             bytes_since: 0,
@@ -166,8 +166,8 @@ impl MemoryIndex {
         };
         self.restore(mark);
         self.covered.forget_submitted();
-        self.time_file.cut_to_written();
-        self.offset_file.cut_to_written();
+        self.time_file.truncate_to_written();
+        self.offset_file.truncate_to_written();
         last.map(|entry| (entry.position, entry.offset(base)))
     }
 
@@ -244,13 +244,13 @@ impl MemoryIndex {
     }
 
     /// Returns the state that an fsync submitted now would make durable.
-    pub(super) const fn synced_by_now(&self) -> SyncedIndex {
+    pub(super) const fn sync_target(&self) -> SyncedIndex {
         SyncedIndex {
             offsets: self.offset_file.written,
             times: self.time_file.written,
             covered: self.covered.written,
-            offset_truncation: self.offset_file.completed_cut(),
-            time_truncation: self.time_file.completed_cut(),
+            offset_truncation: self.offset_file.completed_truncation(),
+            time_truncation: self.time_file.completed_truncation(),
         }
     }
 
@@ -261,8 +261,9 @@ impl MemoryIndex {
         self.time_file.durable = self.time_file.durable.max(times);
         self.offset_file.durable = self.offset_file.durable.max(upto.offsets.min(offsets));
         self.covered.durable = self.covered.durable.max(upto.covered.min(offsets));
-        self.offset_file.cut_over(upto.offset_truncation);
-        self.time_file.cut_over(upto.time_truncation);
+        self.offset_file
+            .on_truncation_durable(upto.offset_truncation);
+        self.time_file.on_truncation_durable(upto.time_truncation);
     }
 
     /// Returns whether the time index file and the offset index file, in that order, need an fsync.
@@ -277,23 +278,23 @@ impl MemoryIndex {
     }
 
     /// Records a submitted truncation, after which the file has this generation.
-    pub(super) fn cut_submitted(&mut self, kind: FileKind, generation: u32) {
+    pub(super) fn on_truncation_submitted(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
-            file.cut_submitted(generation);
+            file.on_truncation_submitted(generation);
         }
     }
 
     /// Records that this truncation and all earlier ones completed.
-    pub(super) fn cut_completed(&mut self, kind: FileKind, generation: u32) {
+    pub(super) fn on_truncation_completed(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
-            file.cut_completed(generation);
+            file.on_truncation_completed(generation);
         }
     }
 
     /// Records that the file to truncate did not exist.
-    pub(super) fn cut_void(&mut self, kind: FileKind, generation: u32) {
+    pub(super) fn on_truncation_skipped(&mut self, kind: FileKind, generation: u32) {
         if let Some(file) = self.file_mut(kind) {
-            file.cut_over(Some(generation));
+            file.on_truncation_durable(Some(generation));
         }
     }
 
@@ -424,7 +425,7 @@ mod tests {
             index.take_offsets().is_none(),
             "time entries are not durable"
         );
-        index.synced(index.synced_by_now());
+        index.synced(index.sync_target());
         let (at, bytes) = index.take_offsets().unwrap();
         assert_eq!((at, bytes.len()), (0, 24));
     }

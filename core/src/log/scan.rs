@@ -13,7 +13,7 @@ const ATTRIBUTES_POSITION: usize = 21;
 
 /// The header fields that the log uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct BatchFacts {
+pub(super) struct BatchMetadata {
     /// Offset of the first record.
     pub(super) base: Offset,
     /// Offset of the last record.
@@ -27,7 +27,7 @@ pub(super) struct BatchFacts {
     pub(super) log_append_time: bool,
 }
 
-impl BatchFacts {
+impl BatchMetadata {
     /// Parses a batch header; `None` if it is invalid.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let header = BatchHeader::read(bytes).ok()?;
@@ -52,7 +52,7 @@ impl BatchFacts {
 }
 
 /// Returns whether the CRC of a complete batch is valid.
-pub(super) fn crc_fits(batch: &[u8]) -> bool {
+pub(super) fn is_crc_valid(batch: &[u8]) -> bool {
     let stored = batch
         .get(CRC_POSITION..)
         .and_then(|rest| rest.first_chunk::<4>())
@@ -63,41 +63,41 @@ pub(super) fn crc_fits(batch: &[u8]) -> bool {
 
 /// The result of parsing one batch from a chunk of a `.log` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum Parsed {
     /// A complete batch. Its CRC is not verified.
-    Batch(BatchFacts),
+    Batch(BatchMetadata),
     /// The chunk ends before the batch does, and the file is long enough to contain the rest.
-    Cut {
+    Incomplete {
         /// The minimum number of bytes to read from this position.
         need: u32,
     },
     /// An invalid header, or a batch that extends past the end of the file.
-    Bad,
+    Invalid,
 }
 
 /// Parses the first batch of `bytes`. The file has `file_left` bytes from this position.
-pub(super) fn look(bytes: &[u8], file_left: u64) -> Found {
+pub(super) fn parse_batch(bytes: &[u8], file_left: u64) -> Parsed {
     let need = if bytes.len() < HEADER_BYTES {
         61
     } else {
-        match BatchFacts::read(bytes) {
-            None => return Found::Bad,
+        match BatchMetadata::read(bytes) {
+            None => return Parsed::Invalid,
             Some(facts) if usize::try_from(facts.size).is_ok_and(|size| size <= bytes.len()) => {
-                return Found::Batch(facts);
+                return Parsed::Batch(facts);
             }
             Some(facts) => facts.size,
         }
     };
     if u64::from(need) > file_left {
-        Found::Bad
+        Parsed::Invalid
     } else {
-        Found::Cut { need }
+        Parsed::Incomplete { need }
     }
 }
 
 /// The offsets and leader epoch that the next batch must have.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Chain {
+pub(super) struct BatchOrder {
     /// The expected base offset, if known.
     next: Option<Offset>,
     /// The expected last offset, if the position came from an index entry.
@@ -106,7 +106,7 @@ pub(super) struct Chain {
     allows_gaps: bool,
 }
 
-impl Chain {
+impl BatchOrder {
     /// Expects a batch with base offset `next`, or a higher one if `allows_gaps`.
     pub(super) const fn at(next: Offset, allows_gaps: bool) -> Self {
         Self {
@@ -138,7 +138,7 @@ impl Chain {
     }
 
     /// Advances past `batch`; returns false if its offsets or leader epoch are out of order.
-    pub(super) fn accept(&mut self, batch: &BatchFacts) -> bool {
+    pub(super) fn accept(&mut self, batch: &BatchMetadata) -> bool {
         let base_matches = self
             .next
             .is_none_or(|next| batch.base == next || (self.allows_gaps && batch.base > next));

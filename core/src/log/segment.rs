@@ -10,7 +10,7 @@ use super::{
     config::LogConfig,
     memory_index::{MaxTimestamp, MemoryIndex, NewBatch},
     offset_index::OFFSET_ENTRY_BYTES,
-    scan::BatchFacts,
+    scan::BatchMetadata,
     time_index::TIME_ENTRY_BYTES,
     verified::Verified,
 };
@@ -222,7 +222,7 @@ impl Segment {
 
 pub(super) fn index_batch(
     index: &mut MemoryIndex,
-    facts: &BatchFacts,
+    facts: &BatchMetadata,
     position: u32,
     config: &LogConfig,
 ) {

@@ -6,7 +6,7 @@ use super::offset_map::OffsetMap;
 use crate::{
     batch::{Batch, BatchHeader, Record, Records},
     ids::Offset,
-    log::{Log, RECORDS_BYTES_MAX, scan::BatchFacts},
+    log::{Log, RECORDS_BYTES_MAX, scan::BatchMetadata},
     planted::Planted,
 };
 
@@ -14,7 +14,7 @@ use crate::{
 const RECORD_COST: usize = 64;
 
 /// The cleaner's decision for a batch.
-pub(super) enum Fate {
+pub(super) enum BatchRetention {
     Keep,
     Replace(Batch),
     Remove,
@@ -74,7 +74,7 @@ impl Filter {
         self.work
     }
 
-    pub(super) fn map_keys(&mut self, log: &Log, facts: &BatchFacts, batch: &[u8]) {
+    pub(super) fn map_keys(&mut self, log: &Log, facts: &BatchMetadata, batch: &[u8]) {
         let header = BatchHeader::read(batch).expect("the batch was verified");
         let is_dirty = facts.last >= self.dirty.start && facts.base < self.dirty.end;
         if !is_dirty || header.attributes().is_control() || is_aborted(log, header, facts) {
@@ -94,14 +94,14 @@ impl Filter {
     }
 
     /// Filters one batch. `is_last` is true for the last batch of the new segment.
-    pub(super) fn judge(
+    pub(super) fn filter_batch(
         &mut self,
         log: &Log,
         now_ms: i64,
-        facts: &BatchFacts,
+        facts: &BatchMetadata,
         batch: &[u8],
         is_last: bool,
-    ) -> Fate {
+    ) -> BatchRetention {
         let header = BatchHeader::read(batch).expect("the batch was verified");
         let attributes = header.attributes();
         let holds_state = holds_producer_state(log, header, facts);
@@ -109,26 +109,28 @@ impl Filter {
         let is_needed_marker = attributes.is_control()
             && (self.open_transactions.remove(&header.producer_id()) || holds_state);
         if facts.base >= self.dirty.end || is_needed_marker {
-            return Fate::Keep;
+            return BatchRetention::Keep;
         }
         let mut decision = if !attributes.is_control() && is_aborted(log, header, facts) {
-            Fate::Remove
+            BatchRetention::Remove
         } else {
             self.filter_records(log, now_ms, header, facts, batch)
                 .unwrap_or_else(|| {
                     self.saw_undecodable_batch = true;
-                    Fate::Keep
+                    BatchRetention::Keep
                 })
         };
-        if matches!(decision, Fate::Remove) && holds_state {
-            decision = Fate::Replace(Batch::emptied(header, true));
+        if matches!(decision, BatchRetention::Remove) && holds_state {
+            decision = BatchRetention::Replace(Batch::emptied(header, true));
         }
         // Followers and recovery derive the leader epochs' offsets from the batches.
         let ends_epoch =
             log.epochs().epoch_for(facts.next()) != Some(facts.epoch) && facts.last >= log.start();
         match decision {
-            Fate::Remove if is_last || ends_epoch => Fate::Replace(Batch::emptied(header, false)),
-            Fate::Keep | Fate::Replace(_)
+            BatchRetention::Remove if is_last || ends_epoch => {
+                BatchRetention::Replace(Batch::emptied(header, false))
+            }
+            BatchRetention::Keep | BatchRetention::Replace(_)
                 if attributes.is_transactional() && !attributes.is_control() =>
             {
                 self.open_transactions.insert(header.producer_id());
@@ -144,9 +146,9 @@ impl Filter {
         log: &Log,
         now_ms: i64,
         header: BatchHeader<'_>,
-        facts: &BatchFacts,
+        facts: &BatchMetadata,
         batch: &[u8],
-    ) -> Option<Fate> {
+    ) -> Option<BatchRetention> {
         let records = self.decode(facts, batch)?;
         let is_marker = header.attributes().is_control();
         let may_expire = facts.last < self.dirty.end && !self.saw_undecodable_batch;
@@ -179,18 +181,18 @@ impl Filter {
             self.horizon = self.horizon.max(horizon);
         }
         if !retained.contains(&true) {
-            return Some(Fate::Remove);
+            return Some(BatchRetention::Remove);
         }
         if !retained.contains(&false) && horizon == header.delete_horizon() {
-            return Some(Fate::Keep);
+            return Some(BatchRetention::Keep);
         }
         let records = records.iter().flatten().zip(retained);
         let records = records.filter_map(|(record, is_retained)| is_retained.then_some(record));
-        Batch::retaining(header, records, horizon).map(Fate::Replace)
+        Batch::retaining(header, records, horizon).map(BatchRetention::Replace)
     }
 
     /// Returns `None` for malformed records, which the first release stored unchecked.
-    fn decode<'b>(&mut self, facts: &BatchFacts, batch: &'b [u8]) -> Option<Records<'b>> {
+    fn decode<'b>(&mut self, facts: &BatchMetadata, batch: &'b [u8]) -> Option<Records<'b>> {
         let records = Records::open(batch, RECORDS_BYTES_MAX).ok()?;
         self.work += records.unpacked_size();
         let mut next = facts.base;
@@ -206,7 +208,7 @@ impl Filter {
     }
 }
 
-fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
+fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchMetadata) -> bool {
     let is_ignored = |marker: Offset| {
         log.planted().has(Planted::B50) && log.is_in_earlier_segment(facts.base, marker)
     };
@@ -219,7 +221,7 @@ fn is_aborted(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
 }
 
 /// A replica that is rebuilt from this log needs the producer's epoch, and every batch that the producer may still retry.
-fn holds_producer_state(log: &Log, header: BatchHeader<'_>, facts: &BatchFacts) -> bool {
+fn holds_producer_state(log: &Log, header: BatchHeader<'_>, facts: &BatchMetadata) -> bool {
     let entry = log.producers().get(header.producer_id());
     entry.is_some_and(|entry| {
         entry

@@ -276,7 +276,7 @@ impl Log {
                     horizon: pass.filter().horizon(),
                 };
                 self.save_cleaner_checkpoint(cx, Some(progress));
-                self.forget_aborted_below(cx, first_dirty);
+                self.remove_aborted_below(cx, first_dirty);
                 self.after_pass(cx);
             }
             Err(failure) => {

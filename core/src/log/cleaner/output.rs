@@ -7,7 +7,7 @@ use crate::{
     log::{
         Log, LogContext,
         memory_index::{MemoryIndex, NewBatch},
-        scan::BatchFacts,
+        scan::BatchMetadata,
         segment::{FileKind, Indexes, Segment, file_name},
     },
     storage::{FileId, FileOp, FilePath, Generation, SyncTarget, WriteData},
@@ -89,12 +89,12 @@ impl Output {
     }
 
     pub(super) fn push(&mut self, batch: &[u8], index_interval: u32) {
-        let BatchFacts {
+        let BatchMetadata {
             last,
             size,
             max_timestamp,
             ..
-        } = BatchFacts::read(batch).expect("the batch is valid");
+        } = BatchMetadata::read(batch).expect("the batch is valid");
         if let Some(position) = self.size() {
             self.index.on_batch(
                 NewBatch {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{
     Retired,
-    filter::{Fate, Filter},
+    filter::{BatchRetention, Filter},
     output::{Output, Steps},
     selection,
 };
@@ -19,7 +19,7 @@ use crate::{
     log::{
         Log, LogContext, LogEvent,
         read::{Cursor, Walk, WalkEnd},
-        scan::crc_fits,
+        scan::is_crc_valid,
         segment::FileKind,
         side_files::Failure,
     },
@@ -332,21 +332,21 @@ impl Pass {
         let mut is_corrupt = false;
         let walker = log.walker();
         let end = walker.walk(base, &mut self.cursor, &chunk, |facts, at, batch| {
-            is_corrupt = !crc_fits(batch);
+            is_corrupt = !is_crc_valid(batch);
             if is_corrupt {
                 return Walk::Stop;
             }
             if let Stage::Copy(output) = &mut self.stage {
-                match self.filter.judge(
+                match self.filter.filter_batch(
                     log,
                     now_ms,
                     facts,
                     batch,
                     left_in_group == Some(at + batch.len()),
                 ) {
-                    Fate::Keep => output.push(batch, interval),
-                    Fate::Replace(batch) => output.push(&batch.to_bytes(), interval),
-                    Fate::Remove => {}
+                    BatchRetention::Keep => output.push(batch, interval),
+                    BatchRetention::Replace(batch) => output.push(&batch.to_bytes(), interval),
+                    BatchRetention::Remove => {}
                 }
             } else {
                 self.filter.map_keys(log, facts, batch);

@@ -5,7 +5,7 @@ use crate::{
     ids::Offset,
     log::{
         continuity::may_follow,
-        scan::{Chain, Found, crc_fits, look},
+        scan::{BatchOrder, Parsed, is_crc_valid, parse_batch},
         segment::FileKind,
         side_files::{Failure, Io},
     },
@@ -20,7 +20,7 @@ pub(super) struct Replay {
     from: Offset,
     segment: usize,
     position: u32,
-    chain: Chain,
+    chain: BatchOrder,
     /// `position` came from the offset index, and no batch has confirmed it yet.
     from_index: bool,
     requested: u32,
@@ -44,9 +44,9 @@ impl Replay {
         let (position, chain) = match entry {
             Some(entry) => (
                 entry.position,
-                Chain::ending(entry.offset(segment.base), io.is_compacted),
+                BatchOrder::ending(entry.offset(segment.base), io.is_compacted),
             ),
-            None => (0, Chain::at(segment.base, io.is_compacted)),
+            None => (0, BatchOrder::at(segment.base, io.is_compacted)),
         };
         let (file, path) = (io.storage.new_file(), segment.path(io.dir, FileKind::Log));
         Self {
@@ -92,7 +92,7 @@ impl Replay {
                 return Err(Failure::Corrupt(path(), u64::from(self.position)));
             }
             self.position = 0;
-            self.chain = Chain::at(segment.base, io.is_compacted);
+            self.chain = BatchOrder::at(segment.base, io.is_compacted);
         }
         let file = self.file;
         if self.position < segment.size {
@@ -129,14 +129,14 @@ impl Replay {
     ) -> Option<u32> {
         let is_complete = u32::try_from(chunk.len()) == Ok(self.requested);
         while self.position < segment_size {
-            let facts = match look(chunk, u64::from(segment_size - self.position)) {
-                Found::Batch(facts) => facts,
-                Found::Cut { need } => return is_complete.then_some(need),
-                Found::Bad => return None,
+            let facts = match parse_batch(chunk, u64::from(segment_size - self.position)) {
+                Parsed::Batch(facts) => facts,
+                Parsed::Incomplete { need } => return is_complete.then_some(need),
+                Parsed::Invalid => return None,
             };
             let header = BatchHeader::read(chunk).ok()?;
             let (batch, rest) = chunk.split_at(header.total_size());
-            if !self.chain.accept(&facts) || !crc_fits(batch) {
+            if !self.chain.accept(&facts) || !is_crc_valid(batch) {
                 return None;
             }
             if facts.last >= self.from {

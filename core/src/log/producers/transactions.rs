@@ -40,7 +40,7 @@ impl Log {
     }
 
     /// Drops the transactions that ended below `offset`. Compaction must have removed their records durably.
-    pub(crate) fn forget_aborted_below(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
+    pub(crate) fn remove_aborted_below(&mut self, cx: &mut LogContext<'_>, offset: Offset) {
         let (end, producers) = (self.end(), self.side_files(cx).producers);
         if producers.is_loading() {
             return;

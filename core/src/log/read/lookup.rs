@@ -16,7 +16,7 @@ use crate::{
         index_search::IndexSearch,
         memory_index::MaxTimestamp,
         offset_index::OffsetEntry,
-        scan::{BatchFacts, crc_fits},
+        scan::{BatchMetadata, is_crc_valid},
         segment::{FileKind, Indexes},
         side_files::offline_reason,
         time_index::TimeEntry,
@@ -268,7 +268,7 @@ impl Reader {
                 if facts.max_timestamp < wanted || (facts.last < start && lookup.time.is_some()) {
                     return Walk::On;
                 }
-                if !crc_fits(batch) {
+                if !is_crc_valid(batch) {
                     return Walk::Stop;
                 }
                 found = search_batch(batch, facts, lookup.time, start);
@@ -332,7 +332,7 @@ fn respond(
 /// such batches could make every lookup decompress all of them.
 fn search_batch(
     batch: &[u8],
-    facts: &BatchFacts,
+    facts: &BatchMetadata,
     time: Option<i64>,
     start: Offset,
 ) -> Result<Option<FoundOffset>, ReadError> {

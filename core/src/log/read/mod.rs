@@ -34,7 +34,7 @@ use super::{
     env::{Env, Pending},
     epoch_cache::EpochCache,
     retention::RetentionCheck,
-    scan::BatchFacts,
+    scan::BatchMetadata,
     segment::FileKind,
     segments::Segments,
     side_files::Failure,
@@ -190,13 +190,13 @@ impl Reader {
         }
     }
 
-    pub(super) fn cache_batch(&mut self, facts: &BatchFacts, data: &WriteData) {
+    pub(super) fn cache_batch(&mut self, facts: &BatchMetadata, data: &WriteData) {
         let offsets = facts.base..facts.next();
         self.tail_cache
             .push(offsets, data.head.as_slice(), &data.body);
     }
 
-    pub(super) fn index_batch(&mut self, facts: &BatchFacts, segment: Offset, position: u32) {
+    pub(super) fn index_batch(&mut self, facts: &BatchMetadata, segment: Offset, position: u32) {
         self.tail_index.push(Span {
             base: facts.base,
             next: facts.next(),

@@ -18,7 +18,7 @@ use crate::{
         FetchSlice,
         index_search::IndexSearch,
         offset_index::OffsetEntry,
-        scan::{BatchFacts, HEADER_BYTES},
+        scan::{BatchMetadata, HEADER_BYTES},
         segment::{FileKind, Indexes},
     },
     storage::{FileOp, FileRange, StorageFault},
@@ -83,7 +83,7 @@ impl Reader {
                 }
             }
             (Step::Header(entry), Ok(bytes)) => {
-                if let Some(facts) = BatchFacts::read(&bytes)
+                if let Some(facts) = BatchMetadata::read(&bytes)
                     && facts.last == entry.offset(fetch.segment)
                     && facts.base > fetch.request.offset
                     && facts.base <= fetch.request.range_limit()

@@ -8,7 +8,7 @@ use crate::{
     ids::Offset,
     log::{
         memory_index::MemoryIndex,
-        scan::crc_fits,
+        scan::is_crc_valid,
         segment::{Indexes, index_batch},
         side_files::offline_reason,
     },
@@ -88,7 +88,7 @@ impl Reader {
         let end = src
             .walker()
             .walk(base, &mut job.cursor, &bytes, |facts, at, batch| {
-                if !crc_fits(batch) {
+                if !is_crc_valid(batch) {
                     return Walk::Stop;
                 }
                 let position = u32::try_from(at).unwrap_or(u32::MAX).saturating_add(start);

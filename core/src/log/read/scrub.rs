@@ -9,7 +9,7 @@ use super::{Cursor, Reader, Source, Walk, WalkEnd};
 use crate::{
     event::OfflineReason,
     ids::Offset,
-    log::{scan::crc_fits, segment::FileKind, side_files::offline_reason, verified::Verified},
+    log::{scan::is_crc_valid, segment::FileKind, side_files::offline_reason, verified::Verified},
     storage::{Completion, FileOp, FilePath, OpId, OpResult, Owner},
 };
 
@@ -175,7 +175,7 @@ fn verify_chunk(
     chunk: &[u8],
 ) -> Result<u32, OfflineReason> {
     let check = |_: &_, _, batch: &[u8]| {
-        if crc_fits(batch) {
+        if is_crc_valid(batch) {
             Walk::On
         } else {
             Walk::Stop

@@ -7,7 +7,7 @@ use crate::{
     ids::Offset,
     log::{
         FetchSlice, ReadRequest,
-        scan::{BatchFacts, crc_fits},
+        scan::{BatchMetadata, is_crc_valid},
         segment::Segment,
     },
     storage::{FileRange, Part},
@@ -49,7 +49,7 @@ impl Selection {
     pub(super) fn add(
         &mut self,
         request: &ReadRequest,
-        facts: &BatchFacts,
+        facts: &BatchMetadata,
         at: usize,
         batch: &[u8],
     ) -> Walk {
@@ -60,7 +60,7 @@ impl Selection {
             self.is_done = true;
             return Walk::Stop;
         }
-        if !crc_fits(batch) {
+        if !is_crc_valid(batch) {
             // The batches before it are served; the next fetch reports the corruption.
             return Walk::Stop;
         }

@@ -12,7 +12,7 @@ use crate::{
         index_search::{IndexSearch, SearchStep},
         memory_index::MaxTimestamp,
         offset_index::{self, OFFSET_ENTRY_BYTES, OffsetEntry},
-        scan::{BatchFacts, Chain, Found, look},
+        scan::{BatchMetadata, BatchOrder, Parsed, parse_batch},
         segment::{FileKind, Indexes},
         segments::Segments,
         time_index::{TIME_ENTRY_BYTES, TimeEntry},
@@ -25,7 +25,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Cursor {
     pub(in crate::log) at: u32,
-    pub(in crate::log) chain: Chain,
+    pub(in crate::log) chain: BatchOrder,
     /// The length of the read in flight.
     pub(super) requested: u32,
     /// The position came from an index file, which may be corrupt.
@@ -75,7 +75,7 @@ impl Walker<'_> {
     pub(in crate::log) const fn exact(&self, offset: Offset, at: u32) -> Cursor {
         Cursor {
             at,
-            chain: Chain::at(offset, self.may_have_gaps),
+            chain: BatchOrder::at(offset, self.may_have_gaps),
             requested: 0,
             from_index: false,
             is_exact: true,
@@ -117,7 +117,7 @@ impl Walker<'_> {
         cursor.is_exact = false;
         if let Some(entry) = entry {
             cursor.at = entry.position;
-            cursor.chain = Chain::ending(entry.offset(base), self.may_have_gaps);
+            cursor.chain = BatchOrder::ending(entry.offset(base), self.may_have_gaps);
         }
         cursor
     }
@@ -128,7 +128,7 @@ impl Walker<'_> {
         base: Offset,
         cursor: &mut Cursor,
         bytes: &[u8],
-        mut visit: impl FnMut(&BatchFacts, usize, &[u8]) -> Walk,
+        mut visit: impl FnMut(&BatchMetadata, usize, &[u8]) -> Walk,
     ) -> WalkEnd {
         let at = self
             .segments
@@ -146,11 +146,11 @@ impl Walker<'_> {
                 return WalkEnd::EndOfSegment;
             }
             let rest = bytes.get(within..).unwrap_or_default();
-            let facts = match look(rest, u64::from(left)) {
-                Found::Batch(facts) => facts,
-                Found::Cut { .. } if is_short => return WalkEnd::Short,
-                Found::Cut { need } => return WalkEnd::More(need),
-                Found::Bad => return self.on_invalid_batch(base, cursor),
+            let facts = match parse_batch(rest, u64::from(left)) {
+                Parsed::Batch(facts) => facts,
+                Parsed::Incomplete { .. } if is_short => return WalkEnd::Short,
+                Parsed::Incomplete { need } => return WalkEnd::More(need),
+                Parsed::Invalid => return self.on_invalid_batch(base, cursor),
             };
             let size = usize::try_from(facts.size).unwrap_or(0);
             let epoch = self.epochs.epoch_for(facts.base);

@@ -247,7 +247,7 @@ impl Recovery {
                     segment.handle_mut(kind).id = None;
                     let generation = segment.handle_mut(kind).bump();
                     if let Some(index) = segment.memory_mut() {
-                        index.cut_submitted(kind, generation);
+                        index.on_truncation_submitted(kind, generation);
                     }
                 }
             }

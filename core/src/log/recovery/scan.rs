@@ -13,7 +13,7 @@ use crate::{
         continuity::may_follow,
         memory_index::MemoryIndex,
         offset_index,
-        scan::{BatchFacts, Chain, Found, HEADER_BYTES, crc_fits, look},
+        scan::{BatchMetadata, BatchOrder, HEADER_BYTES, Parsed, is_crc_valid, parse_batch},
         segment::{FileKind, Indexes, index_batch},
         side_files::Failure,
         time_index,
@@ -29,7 +29,7 @@ const CHUNK_BYTES: u32 = 1 << 20;
 pub(super) struct Scan {
     position: u32,
     requested: u32,
-    chain: Chain,
+    chain: BatchOrder,
     /// The position came from an index, which may be corrupt.
     from_index: bool,
     has_batches: bool,
@@ -42,7 +42,7 @@ impl Default for Scan {
         Self {
             position: 0,
             requested: 0,
-            chain: Chain::at(0, false),
+            chain: BatchOrder::at(0, false),
             from_index: false,
             has_batches: false,
             only_verifies_end: false,
@@ -105,7 +105,7 @@ impl Recovery {
     pub(super) fn on_indexes_read(&mut self, w: &mut Writer<'_>) -> Option<Progress> {
         let segment = w.segments.at_mut(self.at);
         let (base, is_empty, point) = (segment.base, segment.size == 0, self.recovery_point);
-        let first = BatchFacts::read(&take(&mut self.reads.first_header));
+        let first = BatchMetadata::read(&take(&mut self.reads.first_header));
         segment.first_timestamp = first.map(|facts| facts.max_timestamp);
         let before = self.stop_at.unwrap_or(point);
         if let Some(index) = segment.memory_mut() {
@@ -160,8 +160,8 @@ impl Recovery {
         let (segment, may_have_gaps) = (w.segments.at_mut(self.at), w.env.may_have_gaps);
         (self.step, self.is_recovered, self.end) = (Step::Scan, true, segment.base);
         (self.scan.position, self.scan.chain) = match entry {
-            Some((position, last)) => (position, Chain::ending(last, may_have_gaps)),
-            None => (0, Chain::at(segment.base, may_have_gaps)),
+            Some((position, last)) => (position, BatchOrder::ending(last, may_have_gaps)),
+            None => (0, BatchOrder::at(segment.base, may_have_gaps)),
         };
         self.scan.from_index = entry.is_some();
         if self.scan.position == 0 {
@@ -181,10 +181,10 @@ impl Recovery {
         ] {
             let (generation, file) = (segment.handle_mut(kind).bump(), segment.handle(kind).id);
             let index = segment.memory_mut().expect("the scan has an index");
-            index.cut_submitted(kind, generation);
+            index.on_truncation_submitted(kind, generation);
             if let Some(file) = file {
                 // The step waits for it, so it completes before any flush.
-                index.cut_completed(kind, generation);
+                index.on_truncation_completed(kind, generation);
                 self.submit(
                     &mut w.env,
                     FileOp::Truncate { file, len },
@@ -253,14 +253,14 @@ impl Recovery {
             if left == 0 {
                 return ChunkEnd::EndOfFile;
             }
-            let facts = match look(chunk, u64::from(left)) {
-                Found::Batch(facts) => facts,
-                Found::Cut { need } if !is_short => return ChunkEnd::More(need),
-                Found::Cut { .. } | Found::Bad => return ChunkEnd::Corrupt,
+            let facts = match parse_batch(chunk, u64::from(left)) {
+                Parsed::Batch(facts) => facts,
+                Parsed::Incomplete { need } if !is_short => return ChunkEnd::More(need),
+                Parsed::Incomplete { .. } | Parsed::Invalid => return ChunkEnd::Corrupt,
             };
             let (batch, rest) = chunk.split_at(facts.size as usize);
             if !self.scan.chain.accept(&facts)
-                || !crc_fits(batch)
+                || !is_crc_valid(batch)
                 || !self.is_epoch_valid(&facts, w.segments.start())
             {
                 return ChunkEnd::Corrupt;
@@ -277,7 +277,7 @@ impl Recovery {
     }
 
     /// Checks a batch's leader epoch, which its CRC does not cover.
-    fn is_epoch_valid(&self, facts: &BatchFacts, log_start: Offset) -> bool {
+    fn is_epoch_valid(&self, facts: &BatchMetadata, log_start: Offset) -> bool {
         let checkpoint = self.checkpointed_epochs.as_ref();
         // An epoch above all known ones would make the log reject every later append.
         let latest = self.leader_epoch.max(checkpoint.and_then(|it| it.latest()));
@@ -290,7 +290,7 @@ impl Recovery {
         !is_future && expected.is_none_or(|epoch| epoch == facts.epoch)
     }
 
-    fn accept_batch(&mut self, w: &mut Writer<'_>, facts: &BatchFacts) {
+    fn accept_batch(&mut self, w: &mut Writer<'_>, facts: &BatchMetadata) {
         let (segment, scan) = (w.segments.at_mut(self.at), &mut self.scan);
         if scan.position == 0 {
             segment.first_timestamp = Some(facts.max_timestamp);

@@ -9,7 +9,7 @@ use crate::{
     log::{
         cleaner::{Steps, swap_steps},
         env::Env,
-        scan::{Chain, Found, crc_fits, look},
+        scan::{BatchOrder, Parsed, is_crc_valid, parse_batch},
         segment::{FileKind, file_name, parse_name},
         side_files::Failure,
     },
@@ -25,7 +25,7 @@ pub(super) struct InterruptedSwap {
     len: u64,
     position: u64,
     requested: u32,
-    chain: Chain,
+    chain: BatchOrder,
     /// The remaining steps, once the whole file is verified.
     steps: Option<Steps>,
 }
@@ -48,7 +48,7 @@ impl InterruptedSwap {
             len,
             position: 0,
             requested: 0,
-            chain: Chain::at(base, true),
+            chain: BatchOrder::at(base, true),
             steps: None,
         })
     }
@@ -58,13 +58,13 @@ impl InterruptedSwap {
         let is_complete =
             chunk.len() as u64 >= u64::from(self.requested).min(self.len - self.position);
         while self.position < self.len {
-            let facts = match look(chunk, self.len - self.position) {
-                Found::Batch(facts) => facts,
-                Found::Cut { need } => return is_complete.then_some(need.max(CHUNK_BYTES)),
-                Found::Bad => return None,
+            let facts = match parse_batch(chunk, self.len - self.position) {
+                Parsed::Batch(facts) => facts,
+                Parsed::Incomplete { need } => return is_complete.then_some(need.max(CHUNK_BYTES)),
+                Parsed::Invalid => return None,
             };
             let (batch, rest) = chunk.split_at(facts.size as usize);
-            if !self.chain.accept(&facts) || !crc_fits(batch) {
+            if !self.chain.accept(&facts) || !is_crc_valid(batch) {
                 return None;
             }
             self.position += u64::from(facts.size);

@@ -91,7 +91,7 @@ impl Segment {
         let generation = self.handle_mut(kind).bump();
         if let Some(file) = self.handle(kind).id {
             if let Some(index) = self.memory_mut() {
-                index.cut_submitted(kind, generation);
+                index.on_truncation_submitted(kind, generation);
             }
             let truncation = Truncation {
                 segment: self.base,
@@ -176,9 +176,9 @@ impl Segments {
             (Err(fault), _) if fault.kind != FaultKind::NotFound => {
                 return Err(Failure::Fault(env.path(op.segment, op.kind), fault));
             }
-            (Ok(_), Some(index)) => index.cut_completed(op.kind, op.generation),
+            (Ok(_), Some(index)) => index.on_truncation_completed(op.kind, op.generation),
             // The file was never created.
-            (Err(_), Some(index)) => index.cut_void(op.kind, op.generation),
+            (Err(_), Some(index)) => index.on_truncation_skipped(op.kind, op.generation),
             (_, None) => {}
         }
         Ok(())

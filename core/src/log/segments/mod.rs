@@ -17,11 +17,11 @@ pub(super) use self::{
 use super::{
     durability::Durability,
     env::Env,
-    memory_index::{IndexMark, relative},
+    memory_index::{IndexSavepoint, relative},
     offset_index::OFFSET_ENTRY_BYTES,
     probe::Fnv,
     producers::Producers,
-    scan::BatchFacts,
+    scan::BatchMetadata,
     segment::{FileKind, Segment, index_batch},
     time_index::TIME_ENTRY_BYTES,
 };
@@ -52,7 +52,7 @@ pub(super) struct BatchWrite {
     segment: Offset,
     position: u32,
     size: u32,
-    index: IndexMark,
+    index: IndexSavepoint,
     first_timestamp: Option<i64>,
 }
 
@@ -113,7 +113,7 @@ impl Segments {
         &mut self,
         env: &mut Env<'_>,
         producers: &mut Producers,
-        facts: &BatchFacts,
+        facts: &BatchMetadata,
         log_end: Offset,
     ) {
         match self.list.last_mut() {
@@ -152,7 +152,7 @@ impl Segments {
     pub(super) fn append(
         &mut self,
         env: &mut Env<'_>,
-        facts: &BatchFacts,
+        facts: &BatchMetadata,
         data: WriteData,
     ) -> BatchWrite {
         let active = self.list.last_mut().expect("the append was prepared");
@@ -284,7 +284,7 @@ impl Deref for Segments {
 }
 
 /// Decides as `LogSegment.shouldRoll` does. An empty segment is never rolled: the new one would have its name.
-fn should_roll(env: &Env<'_>, segment: &Segment, facts: &BatchFacts) -> bool {
+fn should_roll(env: &Env<'_>, segment: &Segment, facts: &BatchMetadata) -> bool {
     if segment.size == 0 {
         return false;
     }

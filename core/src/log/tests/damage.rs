@@ -62,7 +62,7 @@ fn check_corrupt_log(disk: Disk, hint: OpenHint, expected: &[u8], context: &str)
 
 fn mask_epochs(bytes: &mut [u8]) {
     let mut at = 0;
-    while let Some(facts) = crate::log::scan::BatchFacts::read(&bytes[at..]) {
+    while let Some(facts) = crate::log::scan::BatchMetadata::read(&bytes[at..]) {
         bytes[at + 12..at + 16].fill(0);
         at += usize::try_from(facts.size).unwrap();
     }

@@ -6,7 +6,7 @@ use crate::{
     batch::CompressionType,
     log::{
         offset_index::OffsetEntry,
-        scan::{BatchFacts, crc_fits},
+        scan::{BatchMetadata, is_crc_valid},
         segment::parse_name,
         time_index::TimeEntry,
     },
@@ -15,13 +15,13 @@ use crate::{
 use super::host::{Host, batch, batch_of, fresh, small_config};
 
 /// Returns the batch headers of a `.log` file by position.
-fn parse_batches(bytes: &[u8]) -> BTreeMap<u32, BatchFacts> {
+fn parse_batches(bytes: &[u8]) -> BTreeMap<u32, BatchMetadata> {
     let mut batches = BTreeMap::new();
     let mut at = 0;
     while at < bytes.len() {
-        let header = BatchFacts::read(&bytes[at..]).expect("a batch");
+        let header = BatchMetadata::read(&bytes[at..]).expect("a batch");
         let size = usize::try_from(header.size).unwrap();
-        assert!(crc_fits(&bytes[at..at + size]));
+        assert!(is_crc_valid(&bytes[at..at + size]));
         batches.insert(u32::try_from(at).unwrap(), header);
         at += size;
     }

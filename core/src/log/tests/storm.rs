@@ -6,7 +6,7 @@ use crate::{
     batch::CompressionType,
     event::StartReason,
     ids::{Epoch, Offset},
-    log::scan::BatchFacts,
+    log::scan::BatchMetadata,
     log::{AppendBatch, AppendError, LogConfig, LogEvent, LookupTarget, OpenHint, ReadRequest},
     storage::{FaultKind, FileOp},
     time::Timestamp,
@@ -297,7 +297,7 @@ impl Harness {
         let mut found = Vec::new();
         let mut at = 0;
         while at < all.len() {
-            let header = BatchFacts::read(&all[at..]).unwrap();
+            let header = BatchMetadata::read(&all[at..]).unwrap();
             let size = usize::try_from(header.size).unwrap();
             let bytes = all[at..at + size].to_vec();
             let is_known = self.model.all_appended.contains(&bytes);

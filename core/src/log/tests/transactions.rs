@@ -174,7 +174,7 @@ fn deletion_removes_index_files_and_keeps_an_open_transaction() {
 #[test]
 fn abort_marker_is_removable_only_once_its_entry_is_durably_removed() {
     let (mut host, _) = aborts();
-    host.with(|log, cx| log.forget_aborted_below(cx, 14));
+    host.with(|log, cx| log.remove_aborted_below(cx, 14));
     assert!(!host.log.may_remove_abort_marker(13));
     host.run();
     let host = restart(host);
@@ -198,7 +198,7 @@ fn snapshots_within_the_compacted_range_are_removed() {
             .unwrap()
     };
     assert!(oldest(&host) < 20);
-    host.with(|log, cx| log.forget_aborted_below(cx, 20));
+    host.with(|log, cx| log.remove_aborted_below(cx, 20));
     host.run();
     assert!(oldest(&host) >= 20);
 }
