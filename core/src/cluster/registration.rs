@@ -163,6 +163,7 @@ impl Registration {
                     self.node_id
                 ))
             }
+            Some(code) if code.is_retriable() => Ok(true),
             code => Err(format!(
                 "the controller rejected the registration of broker {}: {}",
                 self.node_id,
