@@ -227,7 +227,7 @@ pub enum Fault {
         /// The files to draw from.
         file: Glob,
     },
-    /// Caps the brokers' internal batches, queues and caches, and starts producer ids, epochs and sequences near their limits.
+    /// Caps the brokers' internal batches and queues, and starts producer ids, epochs and sequences near their limits.
     /// It applies to the whole run, whatever the trigger.
     SmallLimits {
         /// The cap; 0 changes nothing.

@@ -33,8 +33,6 @@ impl Scenario {
         });
         if let Some(limit) = self.small_limit() {
             scenario.planted = scenario.planted.with_small_limits(limit);
-            let slots = "max.incremental.fetch.session.cache.slots";
-            scenario = scenario.property(slots, &limit.to_string());
         }
         scenario
             .plan
