@@ -204,7 +204,7 @@ impl Pass {
     }
 
     fn has_mapped_all(&self, log: &Log) -> bool {
-        self.cursor.chain.next().unwrap_or(log.end()) >= self.filter.end()
+        self.cursor.chain.next().unwrap_or_else(|| log.end()) >= self.filter.end()
     }
 
     /// Returns the status once the pass has ended.

@@ -21,7 +21,7 @@ fn progress(log: &Log) -> Option<Progress> {
 }
 
 pub(super) fn first_dirty(log: &Log) -> Offset {
-    progress(log).map_or(log.start(), |progress| progress.first_dirty)
+    progress(log).map_or_else(|| log.start(), |progress| progress.first_dirty)
 }
 
 /// Returns whether a segment may hold a record older than `max.compaction.lag.ms`.
