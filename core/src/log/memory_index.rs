@@ -119,7 +119,7 @@ impl MemoryIndex {
     }
 
     /// Returns the state to restore if the write of the next batch fails.
-    pub(super) const fn mark(&self) -> IndexSavepoint {
+    pub(super) const fn savepoint(&self) -> IndexSavepoint {
         IndexSavepoint {
             offsets: self.offsets.len(),
             times: self.times.len(),
@@ -128,15 +128,15 @@ impl MemoryIndex {
         }
     }
 
-    /// Rolls back to `mark`. Returns the lengths to truncate the offset and time index files to, if they need it.
-    pub(super) fn restore(&mut self, mark: IndexSavepoint) -> (Option<u64>, Option<u64>) {
-        self.offsets.truncate(mark.offsets);
-        self.times.truncate(mark.times);
-        self.bytes_since = mark.bytes_since;
-        self.max = mark.max;
-        self.covered.shorten(mark.offsets);
-        let offset_truncation = self.offset_file.shorten(mark.offsets);
-        let time_truncation = self.time_file.shorten(mark.times);
+    /// Rolls back to `savepoint`. Returns the lengths to truncate the offset and time index files to, if they need it.
+    pub(super) fn restore(&mut self, savepoint: IndexSavepoint) -> (Option<u64>, Option<u64>) {
+        self.offsets.truncate(savepoint.offsets);
+        self.times.truncate(savepoint.times);
+        self.bytes_since = savepoint.bytes_since;
+        self.max = savepoint.max;
+        self.covered.shorten(savepoint.offsets);
+        let offset_truncation = self.offset_file.shorten(savepoint.offsets);
+        let time_truncation = self.time_file.shorten(savepoint.times);
         (
             offset_truncation.then(|| entry_position(self.offset_file.written, OFFSET_ENTRY_BYTES)),
             time_truncation.then(|| entry_position(self.time_file.written, TIME_ENTRY_BYTES)),
@@ -155,7 +155,7 @@ impl MemoryIndex {
             .times
             .partition_point(|entry| last.is_some_and(|last| entry.relative <= last.relative));
         let max = times.checked_sub(1).map(|at| self.times[at]);
-        let mark = IndexSavepoint {
+        let savepoint = IndexSavepoint {
             offsets,
             times,
             bytes_since: 0,
@@ -164,7 +164,7 @@ impl MemoryIndex {
                 offset: max.map_or(base, |max| max.offset(base)),
             },
         };
-        self.restore(mark);
+        self.restore(savepoint);
         self.covered.forget_submitted();
         self.time_file.truncate_to_written();
         self.offset_file.truncate_to_written();
@@ -435,11 +435,11 @@ mod tests {
         let mut index = MemoryIndex::new(0);
         index.on_batch(batch(0, 0, 1), 50);
         index.on_batch(batch(1, 100, 2), 50);
-        let mark = index.mark();
+        let savepoint = index.savepoint();
         index.on_batch(batch(2, 200, 3), 50);
         index.take_times();
         assert_eq!(
-            index.restore(mark),
+            index.restore(savepoint),
             (None, Some(0)),
             "no write has completed"
         );

@@ -12,7 +12,7 @@ use crate::{
     checker::{NodeChange, Phase},
     disk::{Damage, Survival},
     network::{Cut, Jam},
-    plan::{Decisive, Fault, Glob, PlannedFault, Trigger},
+    plan::{Aim, Decisive, Fault, Glob, PlannedFault, Trigger},
     trace::What,
 };
 
@@ -152,14 +152,7 @@ impl Cluster {
         let health = &mut self.jury.ghost_mut().health;
         health.see_fault(self.engine.now(), fault);
         match fault {
-            Fault::Aimed { at, fault } => match self.aim(*at) {
-                Some(node) => {
-                    let fault = fault.as_ref().clone().moved_to((node, self.hosts.len()));
-                    self.trace.push_fault(self.moment(), &fault, false);
-                    self.inject(&fault)
-                }
-                None => Effect::None,
-            },
+            Fault::Aimed { at, fault } => self.inject_at(*at, fault),
             Fault::Crash { node, down_ms } => self.crash(*node, millis(*down_ms)),
             Fault::PowerLoss {
                 node,
@@ -221,6 +214,15 @@ impl Cluster {
             Fault::LoseMajority { first } => self.lose_majority(*first),
             Fault::Jam { path, jam, for_ms } => self.congest(*path, *jam, *for_ms),
         }
+    }
+
+    fn inject_at(&mut self, role: Aim, fault: &Fault) -> Effect {
+        let Some(node) = self.aim(role) else {
+            return Effect::None;
+        };
+        let fault = fault.clone().moved_to((node, self.hosts.len()));
+        self.trace.push_fault(self.moment(), &fault, false);
+        self.inject(&fault)
     }
 
     fn congest(&mut self, path: Cut, jam: Jam, for_ms: u64) -> Effect {

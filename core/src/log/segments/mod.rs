@@ -176,7 +176,7 @@ impl Segments {
             segment,
             position,
             size: facts.size,
-            index: index.mark(),
+            index: index.savepoint(),
             first_timestamp,
         };
         index_batch(index, facts, position, env.config);

@@ -336,7 +336,7 @@ fn torn_first_epoch_checkpoint_is_repaired() {
         assert_eq!(host.files()["leader-epoch-checkpoint"], b"0\n1\n4 0\n");
         let (mut disk, _) = host.stop();
         let path = super::host::dir().join("leader-epoch-checkpoint");
-        disk.damage(&path, torn.map(|text| text.as_bytes().to_vec()));
+        disk.overwrite(&path, torn.map(|text| text.as_bytes().to_vec()));
         let mut host = Host::opened(disk, small_config(), fresh());
         assert!(
             host.log

@@ -506,7 +506,7 @@ fn corrupt_segment_or_swap_takes_the_log_offline_with_its_files_intact() {
             0,
         )
         .unwrap();
-        disk.damage(&dir().join(name), Some(bytes));
+        disk.overwrite(&dir().join(name), Some(bytes));
         let before = disk.files(&dir());
         let mut host = Host::opened(disk, compacted(), hint);
         clean(&mut host);
@@ -558,7 +558,7 @@ fn follower_distinguishes_gaps_from_lost_writes_and_truncates_into_them() {
             all[..all.partition_point(|row| row.0 < follower.log.end())]
         );
     }
-    disk.damage(&dir().join(&format!("{second:020}.log")), None);
+    disk.overwrite(&dir().join(&format!("{second:020}.log")), None);
     assert_eq!(
         Host::opened(disk, compacted(), after_crash(0, 0)).log.end(),
         second

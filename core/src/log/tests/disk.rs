@@ -356,7 +356,7 @@ impl Disk {
     }
 
     /// Durably replaces a file's content, or removes the file if `bytes` is `None`.
-    pub(crate) fn damage(&mut self, path: &FilePath, bytes: Option<Vec<u8>>) {
+    pub(crate) fn overwrite(&mut self, path: &FilePath, bytes: Option<Vec<u8>>) {
         let dir = self.dir(&path.parent()).unwrap();
         let Some(bytes) = bytes else {
             self.dirs[dir].cache.remove(path.name());

@@ -278,7 +278,7 @@ fn log_that_never_opened_keeps_its_recovery_point() {
     let (mut disk, hint) = host.stop();
     assert!(hint.recovery_point > 0);
     let path = super::host::dir().join("00000000000000000000.log");
-    disk.damage(&path, Some(vec![7; 40]));
+    disk.overwrite(&path, Some(vec![7; 40]));
     let hint = crate::log::OpenHint {
         clean: false,
         ..hint

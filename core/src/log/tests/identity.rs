@@ -77,7 +77,7 @@ fn directory_without_a_topic_id_is_adopted_only_with_a_flushed_offset() {
     let whole = whole_disk.files(&dir())["partition.metadata"].clone();
     for content in [None, Some(Vec::new()), Some(whole[..20].to_vec())] {
         let mut disk = whole_disk.clone();
-        disk.damage(&path, content);
+        disk.overwrite(&path, content);
         let host = Host::opened(disk.clone(), small_config(), at_startup(hint, TOPIC_ID, 0));
         assert_eq!(foreign(&host), Some((None, false)));
         let host = Host::opened(disk.clone(), small_config(), at_startup(hint, TOPIC_ID, 26));
@@ -132,9 +132,9 @@ fn deleted_log_frees_its_name_even_if_the_disk_was_full() {
 fn unsynced_log_without_its_first_segment_is_empty_unless_that_was_deleted() {
     for is_deleted in [false, true] {
         let (mut disk, _) = stopped();
-        disk.damage(&dir().join("00000000000000000000.log"), None);
+        disk.overwrite(&dir().join("00000000000000000000.log"), None);
         if is_deleted {
-            disk.damage(
+            disk.overwrite(
                 &dir().join("leader-epoch-checkpoint"),
                 Some(b"0\n1\n0 2\n".to_vec()),
             );

@@ -28,7 +28,7 @@ fn stop(host: Host) -> (Disk, OpenHint, Vec<Offset>) {
 fn without(disk: &Disk, base: Offset) -> Disk {
     let mut disk = disk.clone();
     for suffix in ["log", "index", "timeindex"] {
-        disk.damage(&dir().join(&format!("{base:020}.{suffix}")), None);
+        disk.overwrite(&dir().join(&format!("{base:020}.{suffix}")), None);
     }
     disk
 }

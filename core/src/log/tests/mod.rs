@@ -2,8 +2,8 @@
 
 mod basics;
 mod compaction;
+mod corruption;
 mod crash;
-mod damage;
 pub(crate) mod disk;
 mod faults;
 mod host;

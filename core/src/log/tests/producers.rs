@@ -183,7 +183,7 @@ fn corrupt_or_missing_snapshots_are_rebuilt() {
         let mut disk = disk;
         assert!(!names.is_empty());
         for name in names.iter().rev() {
-            disk.damage(&dir().join(name), content.clone());
+            disk.overwrite(&dir().join(name), content.clone());
             let host = Host::opened(disk.clone(), small_config(), hint);
             model.check(&host, name);
             let warns = |event: &LogEvent| {

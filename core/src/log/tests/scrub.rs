@@ -57,7 +57,7 @@ fn flipped_truncated_or_removed_segment_of_an_open_log_is_found() {
             (None, OfflineReason::Missing),
         ] {
             let mut host = half_cleaned();
-            host.disk.damage(&dir().join(name), content);
+            host.disk.overwrite(&dir().join(name), content);
             let (ScrubStep::Found(finding), _) = scrub(&mut host, CHUNK_BYTES) else {
                 panic!("{name} passed although {reason}");
             };
@@ -75,7 +75,7 @@ fn segment_that_went_missing_before_the_start_or_cannot_be_read_is_found() {
     let host = half_cleaned();
     let second = host.log.probe().segments[1].0;
     let (mut disk, hint) = host.stop();
-    disk.damage(&dir().join(&format!("{second:020}.log")), None);
+    disk.overwrite(&dir().join(&format!("{second:020}.log")), None);
     let mut host = Host::opened(disk, compacted(), hint);
     let reason = |host: &mut Host| match scrub(host, CHUNK_BYTES).0 {
         ScrubStep::Found(finding) => finding.reason,

@@ -85,7 +85,7 @@ fn corrupt_file_only_delays_deletion() {
     let (mut disk, hint) = written().stop();
     let mut file = disk.files(&dir())["write-times"].clone();
     file[28] = 0;
-    disk.damage(&dir().join("write-times"), Some(file));
+    disk.overwrite(&dir().join("write-times"), Some(file));
     let mut host = open_at(disk, hint, 10_000);
     assert_eq!(
         [16_000, 16_001].map(|now_ms| start_at(&mut host, now_ms)),

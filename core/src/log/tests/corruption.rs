@@ -92,7 +92,7 @@ fn every_corrupt_byte_is_repaired_or_reported() {
                 corrupt[at] ^= flip;
                 for hint in [clean, unclean, torn, flushed] {
                     let mut disk = disk.clone();
-                    disk.damage(&dir().join(&name), Some(corrupt.clone()));
+                    disk.overwrite(&dir().join(&name), Some(corrupt.clone()));
                     let context = format!("{name} byte {at} ^ {flip:#x} {hint:?}");
                     all += 1;
                     offline_count += u32::from(check_corrupt_log(disk, hint, &expected, &context));
@@ -121,7 +121,7 @@ fn every_truncated_or_missing_file_is_repaired_or_reported() {
     for (name, bytes) in disk.files(&dir()) {
         for hint in [clean, unclean, flushed] {
             let mut missing = disk.clone();
-            missing.damage(&dir().join(&name), None);
+            missing.overwrite(&dir().join(&name), None);
             // A missing first segment is indistinguishable from one that retention deleted.
             if !name.starts_with("00000000000000000000.log") {
                 check_corrupt_log(
@@ -133,7 +133,7 @@ fn every_truncated_or_missing_file_is_repaired_or_reported() {
             }
             for len in 0..bytes.len() {
                 let mut disk = disk.clone();
-                disk.damage(&dir().join(&name), Some(bytes[..len].to_vec()));
+                disk.overwrite(&dir().join(&name), Some(bytes[..len].to_vec()));
                 check_corrupt_log(
                     disk,
                     hint,
@@ -144,7 +144,7 @@ fn every_truncated_or_missing_file_is_repaired_or_reported() {
             let mut disk = disk.clone();
             let mut longer = bytes.clone();
             longer.extend([0; 100]);
-            disk.damage(&dir().join(&name), Some(longer));
+            disk.overwrite(&dir().join(&name), Some(longer));
             check_corrupt_log(disk, hint, &expected, &format!("{name} longer {hint:?}"));
         }
     }
@@ -157,7 +157,7 @@ fn missing_and_empty_indexes_are_rebuilt() {
         let mut disk = disk.clone();
         for name in disk.files(&dir()).keys() {
             if name.ends_with("index") {
-                disk.damage(&dir().join(name), empty.then(Vec::new));
+                disk.overwrite(&dir().join(name), empty.then(Vec::new));
             }
         }
         let mut host = Host::opened(disk, small_config(), hint);
@@ -180,7 +180,7 @@ fn index_position_past_the_end_of_a_segment_does_not_fail_a_read() {
     for entry in index.chunks_mut(8) {
         entry[5] ^= 1;
     }
-    disk.damage(&dir().join(name), Some(index));
+    disk.overwrite(&dir().join(name), Some(index));
     let mut host = Host::opened(disk, small_config(), hint);
     for offset in (0..host.log.end()).rev() {
         let request = host.request(offset);
@@ -207,7 +207,7 @@ fn zeroed_time_index_of_the_active_segment_is_rebuilt_without_a_gap() {
     assert!(intact.len() > 60, "several entries are lost");
     let mut zeroed = intact.clone();
     zeroed[24..].fill(0);
-    disk.damage(&dir().join(name), Some(zeroed));
+    disk.overwrite(&dir().join(name), Some(zeroed));
     let (disk, _) = Host::opened(disk, config, hint).stop();
     assert_eq!(disk.files(&dir())[name], intact);
 }
@@ -227,7 +227,7 @@ fn wrong_index_position_in_the_active_segment_does_not_fail_a_read() {
     let (mut disk, hint) = host.stop();
     let mut index = disk.files(&dir()).remove(name).unwrap();
     index[7] ^= 1;
-    disk.damage(&dir().join(name), Some(index));
+    disk.overwrite(&dir().join(name), Some(index));
     let mut host = Host::opened(disk, config, hint);
     // Backwards, so that no read continues where the previous one ended.
     for offset in (0..host.log.end()).rev() {
@@ -263,7 +263,7 @@ fn flushed_offset_distinguishes_corruption_from_a_torn_tail() {
         let mut corrupt = bytes.clone();
         corrupt[at * size + size - 1] ^= 1;
         let mut disk = crashed.clone();
-        disk.damage(&dir().join(name), Some(corrupt.clone()));
+        disk.overwrite(&dir().join(name), Some(corrupt.clone()));
         let host = Host::opened(disk, small_config(), hint);
         if at == 3 {
             assert_eq!(host.log.end(), 6, "truncated to the flushed offset");
