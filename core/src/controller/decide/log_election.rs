@@ -147,11 +147,16 @@ fn best(
     holders: &[NodeId],
     unclean_epoch: Epoch,
 ) -> Option<(NodeId, bool)> {
-    let rank = |log: &LogReport| {
+    let rank = |id: &NodeId, log: &LogReport| {
         // An unclean election gave up what was committed before it.
-        let has_committed = reports.iter().all(|(_, other)| {
+        let has_committed = reports.iter().all(|(other_id, other)| {
             let committed = other.high_watermark;
-            log.contains_up_to(other, committed)
+            // The holders lost those records and went on. Going back would lose everything that they have committed since.
+            let is_superseded = holders.contains(id)
+                && !holders.contains(other_id)
+                && log.latest_epoch() > other.latest_epoch();
+            is_superseded
+                || log.contains_up_to(other, committed)
                 || other
                     .epoch_before(committed)
                     .is_none_or(|it| it < unclean_epoch)
@@ -170,7 +175,7 @@ fn best(
             log.start,
         )
     };
-    let ranked = reports.iter().rev().map(|(id, log)| (*id, rank(log)));
+    let ranked = reports.iter().rev().map(|(id, log)| (*id, rank(id, log)));
     let (replica, (is_proven, ..)) = ranked.max_by_key(|(_, rank)| *rank)?;
     Some((replica, is_proven))
 }
@@ -216,6 +221,13 @@ mod tests {
         assert_eq!(winner(&known, &[1, 2], -1).0, 2);
         let led = [revived, log(&[(1, 0), (3, 100)], 100)];
         assert_eq!(winner(&led, &[1, 2], -1).0, 2);
+    }
+
+    #[test]
+    fn holders_that_went_on_after_a_loss_outrank_the_replica_that_kept_the_records() {
+        let kept = committed(log(&[(1, 0)], 365), 365);
+        let holder = log(&[(1, 0), (4, 42)], 2_255);
+        assert_eq!(winner(&[kept, holder], &[2], -1).0, 2);
     }
 
     #[test]
