@@ -105,7 +105,8 @@ fn put_aside(
     let places = ghost.places();
     let owner = marks::topic_of(disk, folder);
     let owner = owner.and_then(|topic_id| places.named_by(topic_id, folder.partition));
-    let Some(owner) = owner.filter(|owner| !places.is_gone(*owner)) else {
+    let is_removed = |owner| places.is_gone(owner) || ghost.replica_sets.is_removed(node, owner);
+    let Some(owner) = owner.filter(|owner| !is_removed(*owner)) else {
         return;
     };
     let name = places.partition(owner);
