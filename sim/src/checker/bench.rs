@@ -182,6 +182,15 @@ impl<C: Checker> Bench<C> {
         self.show(&Probe::default());
     }
 
+    /// A client deletes the first batch of the present node's log.
+    pub(super) fn delete_first_batch(&mut self) {
+        let segment = self.disk.segments("t-0")[0];
+        let (bytes, _) = self.disk.content(segment).expect("the segment exists");
+        let header = bytes.first_chunk().expect("it has a batch");
+        self.ghost.see_append(self.node, Place(0), header, 0);
+        self.ghost.see_delete_records(Place(0), -1);
+    }
+
     /// The present node shows its state after a step.
     pub(super) fn show(&mut self, probe: &Probe) {
         let (node, disk) = (self.node, &self.disk.clone());

@@ -14,6 +14,7 @@ use super::{
     bench::{Bench, OLD_ID, REPLICATED, log, metadata_records, partition, sound},
     converges::IsrRegrow,
     durability::Durability,
+    leader_completeness::LeaderCompleteness,
     lost_write::LostWrite,
 };
 use crate::{
@@ -338,6 +339,35 @@ fn first_leader_may_be_awaited_although_it_was_never_seen_to_lead() {
             bench.node(NodeChange::LeftBehind);
         }
         assert_eq!(bench.ghost().must_have_leader(Place(0)), !is_lost);
+    }
+}
+
+#[test]
+fn unclean_leader_without_records_may_restart_at_offset_zero() {
+    for unclean in [false, true] {
+        let promise = Promise {
+            unclean,
+            ..REPLICATED
+        };
+        let mut bench = Bench::of(LeaderCompleteness::default(), promise);
+        log(&mut bench.disk, &[(0, 5), (5, 10)]);
+        bench.probe(replica(0, &[1], 10));
+        bench.delete_first_batch();
+        bench.probe(PartitionProbe {
+            start: 5,
+            ..replica(0, &[1], 10)
+        });
+        bench.on(1);
+        bench.probe(PartitionProbe {
+            start: 5,
+            ..replica(1, &[1], 5)
+        });
+        bench.elect(2, 4);
+        bench.probe(PartitionProbe {
+            leader_epoch: Epoch(4),
+            ..replica(0, &[2], 0)
+        });
+        assert_eq!(bench.is_ok(), unclean);
     }
 }
 

@@ -242,7 +242,9 @@ impl Known {
         let holders: Vec<usize> = holders.map(|(node, _)| *node).collect();
         let ruling = if self.promise.unclean || self.asked > 0 {
             self.asked -= u32::from(!self.promise.unclean && !is_complete);
+            // A replica that has only deleted offsets may have crashed while it moved its empty log there.
             let from = copy.map_or(0, |copy| copy.holds);
+            let from = if from <= self.start { 0 } else { from };
             self.losses.allow(Loss {
                 at,
                 from,
