@@ -115,7 +115,14 @@ impl Cluster {
                 {
                     let wall_ms = self.wall_ms(node);
                     let ghost = self.jury.ghost_mut();
-                    let is_repaired = ghost.see_repair(node, *place, &self.hosts[node].device.disk);
+                    let base = data
+                        .head
+                        .as_slice()
+                        .first_chunk()
+                        .copied()
+                        .map_or(0, i64::from_be_bytes);
+                    let disk = &self.hosts[node].device.disk;
+                    let is_repaired = ghost.see_repair(node, *place, base, disk);
                     ghost.see_append(node, *place, header, wall_ms);
                     if is_repaired {
                         self.count("replica-repaired");

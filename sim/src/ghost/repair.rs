@@ -73,8 +73,9 @@ impl Ghost {
             .max(self.start(place))
     }
 
-    /// Checks a corrupt replica at its first append after it reopened; returns whether that ends its exemption.
-    pub(crate) fn see_repair(&mut self, node: usize, place: Place, disk: &Disk) -> bool {
+    /// Checks a corrupt replica at its first append after it reopened, which is at `base`; returns whether that ends its
+    /// exemption.
+    pub(crate) fn see_repair(&mut self, node: usize, place: Place, base: i64, disk: &Disk) -> bool {
         if !self.known[place.0].reopened.remove(&node) {
             return false;
         }
@@ -88,7 +89,9 @@ impl Ghost {
         };
         let known = &mut self.known[place.0];
         let is_only = known.promise.copies == 1;
-        if !disk.segments(&directory).iter().all(is_intact)
+        // An empty active segment shows a missing predecessor only by the offset of its first batch.
+        if base > end
+            || !disk.segments(&directory).iter().all(is_intact)
             || is_only && Some(&end) < known.opened_past.get(&node)
         {
             return false;

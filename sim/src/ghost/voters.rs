@@ -174,7 +174,9 @@ impl Ghost {
 
     /// Whether every voter set that is or may come into effect keeps a majority without a node.
     pub(crate) fn has_quorum_without(&self, node: usize) -> bool {
-        self.is_quorum(|other| other != node && !self.quorum.away.contains(&other))
+        self.is_quorum(|other| {
+            other != node && !self.quorum.away.contains(&other) && !self.is_left_behind(other)
+        })
     }
 
     /// Whether some nodes are a majority of every voter set that is or may come into effect.
