@@ -182,6 +182,11 @@ impl<C: Checker> Bench<C> {
         self.show(&Probe::default());
     }
 
+    /// Returns whether an append at `base` shows that the present node's corrupt replica is repaired.
+    pub(super) fn is_repaired_at(&mut self, base: i64) -> bool {
+        self.ghost.see_repair(self.node, Place(0), base, &self.disk)
+    }
+
     /// A client deletes the first batch of the present node's log.
     pub(super) fn delete_first_batch(&mut self) {
         let segment = self.disk.segments("t-0")[0];

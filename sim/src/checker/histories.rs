@@ -372,6 +372,21 @@ fn unclean_leader_without_records_may_restart_at_offset_zero() {
 }
 
 #[test]
+fn replica_that_appends_after_a_hole_is_not_repaired() {
+    for base in [5, 10] {
+        let mut bench = acknowledged(Availability::default(), policy(true, 2), ALL);
+        lose_tail(&mut bench, 1, Cause::Corruption);
+        bench.event(Event::LogOpened {
+            partition: partition(),
+            start: 0,
+            end: base,
+            recovered: false,
+        });
+        assert_eq!(bench.is_repaired_at(base), base == 5);
+    }
+}
+
+#[test]
 fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
     for has_left_log in [false, true] {
         let mut bench = acknowledged(IsrRegrow::default(), policy(false, 2), &[1, 2]);
