@@ -76,7 +76,11 @@ impl Checker for CommitDurable {
                 // For what left before it the high watermark has been looked at.
                 let started = self.started.get(&cause.node).copied();
                 let is_of_present = started.is_none_or(|started| cause.step >= started);
-                if let Some(known) = ghost.write(*write).filter(|_| is_of_present) {
+                // Nor does it tell of a replica that was removed while its response waited.
+                let known = ghost.write(*write).filter(|write| {
+                    is_of_present && !ghost.replica_sets.is_removed(cause.node, write.place)
+                });
+                if let Some(known) = known {
                     acknowledged(ghost, (*write, known), *acked, cause, verdict);
                 }
             }

@@ -12,10 +12,12 @@ use super::{
     Checker, NodeChange,
     availability::Availability,
     bench::{Bench, OLD_ID, REPLICATED, log, metadata_records, partition, sound},
+    commit_durable::CommitDurable,
     converges::IsrRegrow,
     durability::Durability,
     leader_completeness::LeaderCompleteness,
     lost_write::LostWrite,
+    recovery_oracle::RecoveryOracle,
 };
 use crate::{
     disk::{DamageDone, Disk},
@@ -383,6 +385,55 @@ fn replica_that_appends_after_a_hole_is_not_repaired() {
             recovered: false,
         });
         assert_eq!(bench.is_repaired_at(base), base == 5);
+    }
+}
+
+#[test]
+fn recovery_may_drop_only_deleted_records() {
+    for is_deleted in [false, true] {
+        let mut bench = Bench::of(RecoveryOracle::default(), policy(true, 2));
+        log(&mut bench.disk, &[(0, 5)]);
+        if is_deleted {
+            bench.delete_first_batch();
+        }
+        bench.probe(PartitionProbe {
+            start: if is_deleted { 5 } else { 0 },
+            ..replica(0, ALL, 5)
+        });
+        bench.node(NodeChange::Crashed);
+        bench.event(Event::LogOpened {
+            partition: partition(),
+            start: 0,
+            end: 0,
+            recovered: true,
+        });
+        bench.probe(replica(0, ALL, 0));
+        assert_eq!(bench.is_ok(), is_deleted);
+    }
+}
+
+#[test]
+fn only_a_removed_replica_may_lack_what_its_late_response_acknowledges() {
+    for is_removed in [false, true] {
+        let mut bench = Bench::of(CommitDurable::default(), policy(true, 1));
+        let mut records = election(false);
+        let only = NodeId(if is_removed { 2 } else { 1 });
+        let moved = Record::from(PartitionChangeV1 {
+            replicas: Some(vec![only]),
+            directories: Some(vec![Uuid::ZERO]),
+            isr: Some(vec![only]),
+            leader: Some(only),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(moved.encode().unwrap().into());
+        for (node, is_last) in [(1, false), (0, true)] {
+            bench.on(node);
+            let end = metadata_records(&mut bench.disk, &records);
+            bench.quorum_of((1, 1), end, if is_last { end } else { 0 });
+        }
+        bench.write(1, Acks::All, 5);
+        bench.caused_ack(1, 0, Some(bench.disk.step()));
+        assert_eq!(bench.is_ok(), is_removed, "{:?}", bench.findings());
     }
 }
 

@@ -151,7 +151,9 @@ impl RecoveryOracle {
             .remove(&place)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|mark| mark.digest).collect();
-        for mark in kept.iter().filter(|mark| mark.last >= start) {
+        // A follower may have crashed while it dropped records that retention had deleted on its leader.
+        let deleted = start.max(ghost.start(place));
+        for mark in kept.iter().filter(|mark| mark.last >= deleted) {
             let cut = mark.last >= end;
             if cut
                 && ghost
