@@ -25,7 +25,7 @@ pub(crate) const TERM_COUNTS: &[(&str, usize)] = &[
     ("core/src/replication", 123),
     ("core/src/storage", 57),
     ("node", 527),
-    ("sim", 1473),
+    ("sim", 1479),
 ];
 
 pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[

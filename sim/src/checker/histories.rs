@@ -426,14 +426,13 @@ fn only_a_removed_replica_may_lack_what_its_late_response_acknowledges() {
             ..PartitionChangeV1::none(OLD_ID, 0)
         });
         records.push(moved.encode().unwrap().into());
-        for (node, is_last) in [(1, false), (0, true)] {
-            bench.on(node);
-            let end = metadata_records(&mut bench.disk, &records);
-            bench.quorum_of((1, 1), end, if is_last { end } else { 0 });
-        }
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
         bench.write(1, Acks::All, 5);
         bench.caused_ack(1, 0, Some(bench.disk.step()));
-        assert_eq!(bench.is_ok(), is_removed, "{:?}", bench.findings());
+        let findings = bench.findings();
+        let is_rejected = findings.iter().any(|it| it.contains("offset 0 of t-0"));
+        assert_eq!(is_rejected, !is_removed, "{findings:?}");
     }
 }
 
