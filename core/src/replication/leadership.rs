@@ -354,11 +354,11 @@ impl Leadership {
     pub(super) fn on_answer(&mut self, id: ProposalId, answer: IsrAnswer, now: Instant) -> bool {
         let joining = self.isr.joining();
         let is_over = self.isr.on_answer(id, answer, now);
-        // Refused, it is not proposed again before its next fetch, or before more is known of its broker.
+        // It is not proposed again before its next fetch or newer metadata.
         if let (true, IsrAnswer::NotApplied, Some(node)) = (is_over, answer, joining)
             && let Some(follower) = self.followers.get_mut(&node)
         {
-            follower.set_eligible(false);
+            follower.set_rejected(true);
         }
         is_over
     }
@@ -369,7 +369,12 @@ impl Leadership {
         self.followers
             .retain(|node, _| assignment.replicas.contains(node));
         for node in assignment.followers() {
-            self.followers.entry(node).or_default();
+            let follower = self.followers.entry(node).or_default();
+            // A rejection bumps the partition epoch, so this node now knows what the controller knew. The follower of an idle
+            // partition does not fetch again (KIP-227).
+            if assignment.partition_epoch > self.isr.partition_epoch() {
+                follower.set_rejected(false);
+            }
         }
         self.isr
             .on_metadata(&assignment.isr, assignment.partition_epoch);

@@ -31,6 +31,8 @@ pub struct FollowerProgress {
     last_fetch: Option<(Instant, Offset)>,
     /// Whether it could join the ISR when that was last looked at.
     is_eligible: bool,
+    /// The controller rejected its addition to the ISR, and nothing has been learned since.
+    is_rejected: bool,
     /// It lagged for too long, and has not fetched since.
     is_late: bool,
 }
@@ -71,7 +73,7 @@ impl FollowerProgress {
         self.log_start = Some(fetch.log_start);
         self.broker_epoch = Some(fetch.broker_epoch);
         self.last_fetch = Some((now, leader_end));
-        self.is_eligible = is_eligible;
+        self.set_eligible(is_eligible);
         self.is_late = false;
     }
 
@@ -114,6 +116,12 @@ impl FollowerProgress {
     /// Notes whether it could join the ISR as far as is known now.
     pub(super) const fn set_eligible(&mut self, is_eligible: bool) {
         self.is_eligible = is_eligible;
+        self.is_rejected = false;
+    }
+
+    /// Notes whether the controller's last word was to reject its addition to the ISR.
+    pub(super) const fn set_rejected(&mut self, is_rejected: bool) {
+        self.is_rejected = is_rejected;
     }
 
     /// Takes what an earlier incarnation said for what this one has (catalogue B06).
@@ -123,12 +131,12 @@ impl FollowerProgress {
 
     /// Returns whether it could join the ISR when that was last looked at.
     pub(super) const fn is_eligible(&self) -> bool {
-        self.is_eligible
+        self.is_eligible && !self.is_rejected
     }
 
     /// Returns whether it may be proposed for the ISR, if it has enough.
     pub(super) const fn may_join(&self) -> bool {
-        self.is_eligible && !self.is_late
+        self.is_eligible() && !self.is_late
     }
 
     /// Returns one past the last offset of its counted copy; `None` before its first fetch in this leader epoch.

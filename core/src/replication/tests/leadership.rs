@@ -212,6 +212,26 @@ fn follower_that_rests_joins_when_the_change_before_it_is_over() {
 }
 
 #[test]
+fn idle_follower_is_proposed_again_when_metadata_follows_a_rejection() {
+    let mut leader = leadership(&[1, 2], &[1]);
+    let first = fetched(&mut leader, &fetch(2, 10), true, 10, &view(1, 0)).unwrap();
+    let restarted = FollowerFetch {
+        broker_epoch: 21,
+        ..fetch(2, 10)
+    };
+    assert_eq!(
+        fetched(&mut leader, &restarted, true, 10, &view(1, 1)),
+        None
+    );
+    leader.on_answer(first.id, IsrAnswer::NotApplied, at(2));
+    leader.on_metadata(&assignment(&[1, 2], &[1], 5));
+    assert_eq!(leader.maybe_expand(10, &view(1, 1_000)), None);
+    leader.on_metadata(&assignment(&[1, 2], &[1], 6));
+    let second = leader.maybe_expand(10, &view(1, 1_001)).unwrap();
+    assert_eq!(second.isr[1].broker_epoch, 21);
+}
+
+#[test]
 fn replica_that_was_removed_and_added_again_has_to_fetch_anew() {
     let mut leader = leadership(&[1, 2, 3], &[1, 2]);
     fetched(&mut leader, &fetch(3, 8), true, 10, &view(2, 0));
