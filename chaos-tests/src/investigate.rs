@@ -22,7 +22,7 @@ pub(crate) struct Run {
     /// Enable a planted bug by name or id; `chaos bugs` lists them. `none` disables a capsule's bug.
     #[arg(long, value_name = "BUG")]
     planted: Option<String>,
-    /// Simulate three or five brokers instead of one; a capsule records this itself.
+    /// Simulate three to five brokers instead of one; a capsule records this itself.
     #[arg(long)]
     cluster: bool,
 }

@@ -114,14 +114,14 @@ struct Hunt {
     /// Directory for the capsules of failed runs.
     #[arg(long, default_value = "target/chaos")]
     out: PathBuf,
-    /// Simulate three or five brokers instead of one.
+    /// Simulate three to five brokers instead of one.
     #[arg(long)]
     cluster: bool,
 }
 
 #[derive(Debug, clap::Args)]
 struct SweepArguments {
-    /// Simulate three or five brokers instead of one.
+    /// Simulate three to five brokers instead of one.
     #[arg(long)]
     cluster: bool,
     /// Number of runs, not counting idle ones.
@@ -140,7 +140,7 @@ struct SweepArguments {
 
 #[derive(Debug, clap::Args)]
 struct DrillArguments {
-    /// Test the bugs that need three or five brokers.
+    /// Test the bugs that need three to five brokers.
     #[arg(long)]
     cluster: bool,
     /// Test only this bug, by name or id; can be repeated.

@@ -48,7 +48,7 @@ pub fn check(file: &str, capsule: &str) {
         .unwrap_or_default()
         .to_string_lossy();
     let replay = format!(
-        "cargo test -p seedlog-chaos-tests --test {}",
+        "cargo test --test {}",
         quoted(&target)
     );
     seeds::conclude(capsule.run(&seeds::watch()).replayed_by(replay));

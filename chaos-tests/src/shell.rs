@@ -16,7 +16,7 @@ pub(crate) fn command(verb: &str, what: &str, family: Family, bug: Option<Plante
         .map(|bug| format!(" --planted {}", bug.id()))
         .unwrap_or_default();
     let what = quoted(&format!("{directory}{what}"));
-    format!("cargo run -p seedlog-chaos-tests -- {verb} {what}{cluster}{planted}")
+    format!("cargo run --bin seedlog-chaos-tests -- {verb} {what}{cluster}{planted}")
 }
 
 pub(crate) fn quoted(word: &str) -> String {

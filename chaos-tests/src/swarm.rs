@@ -1,4 +1,4 @@
-//! The swarms: what a seed stands for in `hunt`, in the swarm tests and in the drill. One has one broker, the other three or five.
+//! The swarms: what a seed stands for in `hunt`, in the swarm tests and in the drill. One has one broker, the other three to five.
 
 use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{
@@ -84,7 +84,7 @@ pub const TEST: (&str, &str) = ("swarm", "swarm_holds_every_promise");
 /// File and name of the test that replays a seed of the swarm of several brokers.
 pub const CLUSTER_TEST: (&str, &str) = ("cluster_swarm", "cluster_swarm_holds_every_promise");
 
-/// Draws the scenario of a seed with three or five brokers.
+/// Draws the scenario of a seed with three to five brokers.
 #[must_use]
 pub fn cluster(seed: u64, planted: PlantedSet) -> Scenario {
     Family::Cluster.scenario(seed, planted)

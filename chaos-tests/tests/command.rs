@@ -41,7 +41,7 @@ fn output(command: &mut Command, status: i32) -> String {
 
 /// Runs a printed line in a shell, with the built binary in place of `cargo run`.
 fn shell(directory: &Path, line: &str, status: i32) -> String {
-    let line = line.replace("cargo run -p seedlog-chaos-tests --", "\"$0\"");
+    let line = line.replace("cargo run --bin seedlog-chaos-tests --", "\"$0\"");
     output(
         Command::new("sh")
             .args(["-c", &line, CHAOS])

@@ -1,5 +1,5 @@
 //! The planted-bug drill over a few seeds: each bug is found, first by a checker that the catalogue names, by a seed that passes
-//! without it. The full hunt is `cargo run -p seedlog-chaos-tests --release -- drill`.
+//! without it. The full hunt is `cargo run --bin seedlog-chaos-tests -- drill`.
 
 use std::sync::Mutex;
 

@@ -2,7 +2,7 @@
 FROM rust:1.95-slim-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --locked --release -p seedlog && strip --strip-debug target/release/seedlog
+RUN cargo build --locked --release -p seedlog
 
 FROM debian:bookworm-slim
 RUN useradd --uid 10001 --no-create-home seedlog && install -d -o seedlog -g seedlog /var/lib/seedlog

@@ -1,6 +1,6 @@
 //! Kafka's own tool reads what our broker left on disk: segments of all codecs, both kinds of index, the epoch checkpoint.
 //!
-//! Run it with `cargo test -p seedlog --test dump_log`; it installs Kafka's tools below `target/` first (see
+//! Run it with `cargo test --test dump_log`; it installs Kafka's tools below `target/` first (see
 //! `.ci/client-tools`).
 
 use std::{

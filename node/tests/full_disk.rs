@@ -1,7 +1,7 @@
 //! Fills the disk of a broker: what it acknowledged stays readable, also over `kill -9`, and it takes records again as soon as
 //! something is deleted, without help from outside.
 //!
-//! Run it with `cargo test -p seedlog --test full_disk`. It starts itself again in a namespace in which it may mount a small file
+//! Run it with `cargo test --test full_disk`. It starts itself again in a namespace in which it may mount a small file
 //! system of its own; it fails if user namespaces are unavailable.
 
 use std::{

@@ -1,6 +1,6 @@
 //! Kills the broker under load, again and again, on one folder: nothing that it acknowledged may be missing or changed.
 //!
-//! Run it with `cargo test -p seedlog --test kill_nine`; after `--` a number of rounds (50 when left out) and a seed. The
+//! Run it with `cargo test --test kill_nine`; after `--` a number of rounds (50 when left out) and a seed. The
 //! topics have the rule `durable`, which is the default. Some kills are followed by what a crash may leave behind: a write cut
 //! short at the end of the log, indexes that are gone. What a kill alone cannot show (the page cache survives it) the
 //! simulator does.

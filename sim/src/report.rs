@@ -130,7 +130,7 @@ impl Report {
         }
         let (file, name) = &self.test;
         let seed = self.seed;
-        format!("SEEDLOG_SEED={seed:#x} cargo test -p seedlog-chaos-tests --test {file} -- {name}")
+        format!("SEEDLOG_SEED={seed:#x} cargo test --test {file} -- {name}")
     }
 
     /// Panics with the report if a checker failed.

@@ -2,7 +2,7 @@
 //! Nothing that was acknowledged may be missing or changed, no record may be there twice, and in the end the three copies of
 //! every log are compared byte for byte.
 //!
-//! Run it with `cargo test -p seedlog --test cluster`. After `--`: words that the names of scenarios must contain,
+//! Run it with `cargo test --test cluster`. After `--`: words that the names of scenarios must contain,
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
 //! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL.

@@ -1,7 +1,7 @@
 //! The differential suite: Apache Kafka and Seedlog get the same raw requests, and their normalised answers must be
 //! equal, but for the differences that are listed with their reasons.
 //!
-//! Run it with `cargo test -p seedlog --test differential`. It needs a Java runtime and Maven (which fetches Kafka once).
+//! Run it with `cargo test --test differential`. It needs a Java runtime and Maven (which fetches Kafka once).
 //! After `--`: `--cluster` compares three nodes of each instead of one, with cases of their own; words that case names must
 //! contain; `--list`; `--show` prints what the first cluster said; `--against-kafka` compares Kafka with itself, which shows
 //! that normalising is stable; `--kafka HOST:PORT` and `--seedlog HOST:PORT` use brokers that already run. `SEEDLOG_BIN`

@@ -3,7 +3,7 @@
 //!
 //! In the end three brokers are restarted in turn while all clients produce and consume.
 //!
-//! Run it with `cargo test -p seedlog --test foreign_clients`; it installs them below `target/` first (see
+//! Run it with `cargo test --test foreign_clients`; it installs them below `target/` first (see
 //! `.ci/client-tools`). After `--`: words that the names of checks must contain; `--against-kafka` runs everything but
 //! the restarts against Apache Kafka, which shows that the checks ask for nothing else than Kafka does. `SEEDLOG_BIN` names another binary than
 //! the one just built.

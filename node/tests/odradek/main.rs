@@ -1,7 +1,7 @@
 //! The server checks of odradek-accept (package `odradek-acceptance`) against one broker and against three.
 //!
 //! Every check must pass; the SASL exchanges run against a separate broker. The list of checks must be that
-//! of `baseline.json`. Run it with `cargo test -p seedlog --test odradek`; it installs the tool below `target/` first (see
+//! of `baseline.json`. Run it with `cargo test --test odradek`; it installs the tool below `target/` first (see
 //! `.ci/odradek`). After `--`: `--write-baseline` records the outcomes of one broker anew; `--against-kafka` asks Apache Kafka
 //! instead, prints what does not pass there and compares nothing. `SEEDLOG_BIN` names another binary than the one just built.
 

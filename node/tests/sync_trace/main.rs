@@ -1,6 +1,6 @@
 //! Watches the broker's system calls: an answer leaves only when what it promises is synced.
 //!
-//! Run it with `cargo test -p seedlog --test sync_trace`; it needs strace. Under the rule `durable` the log file of each
+//! Run it with `cargo test --test sync_trace`; it needs strace. Under the rule `durable` the log file of each
 //! acknowledged batch is synced between the write of the batch and the answer, and so is the directory of a file that is new
 //! since the last answer. Under `replicated` answers leave without any sync. The answers are read from the trace itself.
 

@@ -75,7 +75,7 @@ const KINDS: &[ClusterKind] = &[
     ClusterKind::Stall,
 ];
 
-/// Draws a whole swarm scenario of three or five brokers.
+/// Draws a whole swarm scenario of three to five brokers.
 #[must_use]
 pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     let mut stream = Streams::new(seed).stream("cluster-nemesis");
