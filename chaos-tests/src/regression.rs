@@ -47,10 +47,7 @@ pub fn check(file: &str, capsule: &str) {
         .file_stem()
         .unwrap_or_default()
         .to_string_lossy();
-    let replay = format!(
-        "cargo test --test {}",
-        quoted(&target)
-    );
+    let replay = format!("cargo test --test {}", quoted(&target));
     seeds::conclude(capsule.run(&seeds::watch()).replayed_by(replay));
 }
 

@@ -107,9 +107,14 @@ impl<'a> Records<'a> {
         self.append_time.take().map(|_| self)
     }
 
-    /// Gives the size of the records without compression.
-    pub fn unpacked_size(&self) -> usize {
+    /// Returns the size of the records without compression.
+    pub fn uncompressed_size(&self) -> usize {
         self.data.len()
+    }
+
+    #[doc(hidden)]
+    pub fn unpacked_size(&self) -> usize {
+        self.uncompressed_size()
     }
 
     /// Walks the records.

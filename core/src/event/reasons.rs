@@ -18,6 +18,11 @@ pub enum OfflineReason {
     Fault(StorageFault),
 }
 
+impl OfflineReason {
+    /// [`Self::Damaged`] by its standard name.
+    pub(crate) const CORRUPT: Self = Self::Damaged;
+}
+
 impl fmt::Display for OfflineReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -58,7 +58,7 @@ impl FlushSet {
 
 /// The state of one log that a [`FlushSet`] makes durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FlushMark {
+pub struct PendingFlush {
     id: u64,
     end: Offset,
     truncations: u64,
@@ -214,7 +214,7 @@ impl Durability {
         segments: &Segments,
         dir: &FilePath,
         planted: PlantedSet,
-    ) -> FlushMark {
+    ) -> PendingFlush {
         let id = self.next_flush;
         self.next_flush += 1;
         self.flushes_in_flight += 1;
@@ -246,7 +246,7 @@ impl Durability {
         if self.is_parent_unsynced {
             set.add_dir(dir.parent());
         }
-        FlushMark {
+        PendingFlush {
             id,
             end: self.written_end,
             truncations: self.truncations,
@@ -270,7 +270,7 @@ impl Durability {
         &mut self,
         env: &mut Env<'_>,
         segments: &mut Segments,
-        flush: FlushMark,
+        flush: PendingFlush,
     ) {
         self.on_dir_synced(flush.dir_changes);
         self.maybe_lift_checkpoint_limit();

@@ -1,16 +1,16 @@
 //! Flushes, checkpoint offsets and the clean shutdown, across the log's components.
 
-use super::{FlushMark, Log, LogContext, LogEvent, LogState};
+use super::{Log, LogContext, LogEvent, LogState, PendingFlush};
 use crate::{ids::Offset, planted::Planted};
 
 impl Log {
     /// Completes a flush: everything in its set is durable.
-    pub fn flush_done(&mut self, cx: &mut LogContext<'_>, mark: FlushMark) {
+    pub fn flush_done(&mut self, cx: &mut LogContext<'_>, flush: PendingFlush) {
         let is_live = matches!(self.state(), LogState::Open | LogState::Opening);
         let mut w = self.writer(cx);
         w.durability.end_flush(&mut w.env);
         if is_live {
-            w.durability.on_flushed(&mut w.env, w.segments, mark);
+            w.durability.on_flushed(&mut w.env, w.segments, flush);
             self.poll_close(cx);
         }
     }

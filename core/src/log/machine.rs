@@ -6,7 +6,7 @@ use super::{
     append::Writer,
     cleaner::Cleaner,
     config::{LogConfig, OpenHint},
-    durability::{Durability, FlushMark, FlushSet},
+    durability::{Durability, FlushSet, PendingFlush},
     env::{Env, Pending, PendingOps},
     epochs::Epochs,
     event::{LogContext, LogEvent, ReadError},
@@ -240,7 +240,7 @@ impl Log {
         if self.durability.abandon_writes() {
             let fault = match reason {
                 OfflineReason::Fault(fault) => fault,
-                OfflineReason::Damaged | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
+                OfflineReason::CORRUPT | OfflineReason::Missing => StorageFault::new(FaultKind::Io),
             };
             let from = self.written_end();
             cx.events.push(LogEvent::AppendFailed { from, fault });
@@ -277,7 +277,7 @@ impl Log {
     /// Adds the files that must be fsynced for every written record to be durable; `None` if there are none.
     ///
     /// Pass the result to [`Log::flush_done`] once the whole set is fsynced. If that fails, call [`Log::fail`].
-    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<FlushMark> {
+    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
         let dir = &self.identity.dir;
         (self.is_open() && self.needs_flush()).then(|| {
             self.durability

@@ -68,7 +68,7 @@ pub(crate) mod tests;
 
 pub(crate) use cleaner::{MapBudget, Removals};
 pub use config::{LogConfig, OpenHint};
-pub use durability::{FlushMark, FlushSet};
+pub use durability::{FlushSet, PendingFlush};
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
@@ -81,4 +81,6 @@ pub(crate) use producers::{SequenceError, Sequenced};
 pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep};
 pub use scan::HEADER_BYTES;
 pub(crate) use segment::is_log_file;
-pub use segments::folder_name;
+pub use segments::set_aside_name;
+#[doc(hidden)]
+pub use {PendingFlush as FlushMark, set_aside_name as folder_name};

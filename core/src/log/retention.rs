@@ -3,7 +3,7 @@
 //! As in Kafka, a segment's age is that of its largest timestamp, so a record from the future retains its segment and all later
 //! ones. `message.timestamp.after.max.ms` bounds that, and [`Event::FutureTimestamp`] reports it.
 
-use super::{Log, LogContext, LogEvent, folder_name, write_times::LastRecord};
+use super::{Log, LogContext, LogEvent, set_aside_name, write_times::LastRecord};
 use crate::{
     batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
@@ -46,7 +46,7 @@ impl Log {
     /// The host removes any such directory that it finds at startup.
     pub fn delete(&mut self, cx: &mut LogContext<'_>) {
         let id = self.topic_id().unwrap_or(Uuid::ZERO);
-        let name = folder_name(self.partition(), id, "delete");
+        let name = set_aside_name(self.partition(), id, "delete");
         self.unlink_to(cx, self.dir().parent().join(&name));
     }
 

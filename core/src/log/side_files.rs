@@ -65,7 +65,7 @@ impl Failure {
                 (path, None, OfflineReason::Fault(fault))
             }
             Self::Fault(path, fault) => (path, None, OfflineReason::Fault(fault)),
-            Self::Corrupt(path, at) => (path, Some(at), OfflineReason::Damaged),
+            Self::Corrupt(path, at) => (path, Some(at), OfflineReason::CORRUPT),
             Self::Missing(path, at) => (path, Some(at), OfflineReason::Missing),
             Self::Offline(path, at, reason) => (path, at, reason),
         }

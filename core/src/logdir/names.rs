@@ -30,7 +30,7 @@ pub(crate) fn is_deleted_partition(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ids::Uuid, log::folder_name};
+    use crate::{ids::Uuid, log::set_aside_name};
 
     #[test]
     fn only_the_canonical_spelling_names_a_partition() {
@@ -46,7 +46,7 @@ mod tests {
     fn only_a_generated_name_marks_a_directory_for_deletion() {
         for topic in ["orders".to_owned(), "t".repeat(249)] {
             let name = partition(&format!("{topic}-7")).unwrap();
-            let generated = |suffix| folder_name(&name, Uuid([0xab; 16]), suffix);
+            let generated = |suffix| set_aside_name(&name, Uuid([0xab; 16]), suffix);
             assert!(is_deleted_partition(&generated("delete")));
             assert!(!is_deleted_partition(&generated("stray")));
         }

@@ -9,8 +9,8 @@ use crate::{
     event::StartReason,
     ids::{Epoch, Offset, TopicName, TopicPartition, Uuid},
     log::{
-        AppendBatch, AppendError, FetchSlice, FlushMark, FlushSet, Log, LogConfig, LogContext,
-        LogEvent, OpenHint, ReadError, ReadId, ReadOutcome, ReadRequest,
+        AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogConfig, LogContext, LogEvent,
+        OpenHint, PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest,
     },
     storage::{Completion, FileOp, FilePath, OpId, OpResult, Owner, Part, StorageFault},
     time::Instant,
@@ -36,7 +36,7 @@ pub(super) struct MetadataLog {
     log: Log,
     mark: SyncedMark,
     events: Vec<LogEvent>,
-    flush: Option<(OpId, FlushMark)>,
+    flush: Option<(OpId, PendingFlush)>,
     /// No sync before everything below is written: what belongs together shares one.
     flush_from: Offset,
     read: Option<Read>,

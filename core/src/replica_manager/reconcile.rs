@@ -11,7 +11,7 @@ use crate::{
     },
     event::Event,
     ids::{Epoch, NodeId, TopicName, TopicPartition, Uuid},
-    log::folder_name,
+    log::set_aside_name,
     planted::Planted,
     replication::{
         Elections, Fetchers, KnownBroker, LeaderAssignment, NewPartition, Partition,
@@ -182,10 +182,10 @@ impl ReplicaManager {
     fn keep_as_stray(&mut self, env: &mut Env<'_>, slot: SlotId) {
         let replica = self.partitions.get(slot).expect("the replica exists");
         let (partition, topic_id) = (replica.name().clone(), Some(replica.topic_id()));
-        let folder = self.remove_replica(env, slot, "stray");
+        let directory = self.remove_replica(env, slot, "stray");
         env.emit(Event::FolderPutAside {
             partition,
-            folder,
+            folder: directory,
             topic_id,
         });
     }
@@ -200,10 +200,11 @@ impl ReplicaManager {
     ) -> FilePath {
         self.forget(slot);
         let partition = self.partitions.get(slot).expect("the replica exists");
-        let to = self
-            .logs
-            .root()
-            .join(&folder_name(partition.name(), random_id(env.rng), suffix));
+        let to = self.logs.root().join(&set_aside_name(
+            partition.name(),
+            random_id(env.rng),
+            suffix,
+        ));
         let log = (partition.topic_id(), partition.name().partition);
         self.logs.begin_removal(env, slot, log, to.clone());
         to

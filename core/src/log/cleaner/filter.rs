@@ -194,7 +194,7 @@ impl Filter {
     /// Returns `None` for malformed records, which the first release stored unchecked.
     fn decode<'b>(&mut self, facts: &BatchMetadata, batch: &'b [u8]) -> Option<Records<'b>> {
         let records = Records::open(batch, RECORDS_BYTES_MAX).ok()?;
-        self.work += records.unpacked_size();
+        self.work += records.uncompressed_size();
         let mut next = facts.base;
         for record in &records {
             self.work += RECORD_COST;

@@ -288,7 +288,7 @@ impl Reader {
             WalkEnd::Short => self.fail_lookup(src, lookup, cursor, OfflineReason::Missing),
             WalkEnd::Corrupt if cursor.from_index => self.lookup_after_rebuild(src, lookup),
             WalkEnd::Corrupt | WalkEnd::Stopped => {
-                self.fail_lookup(src, lookup, cursor, OfflineReason::Damaged)
+                self.fail_lookup(src, lookup, cursor, OfflineReason::CORRUPT)
             }
         }
     }
@@ -343,7 +343,7 @@ fn search_batch(
     };
     let (timestamp, offset) = match found.map_err(|_| ReadError::Unreadable)? {
         Some(TimestampOffset { timestamp, offset }) => (timestamp, offset),
-        None if facts.base < start || records.unpacked_size() == 0 => return Ok(None),
+        None if facts.base < start || records.uncompressed_size() == 0 => return Ok(None),
         None => (facts.max_timestamp, facts.base),
     };
     let epoch = Some(facts.epoch).filter(|epoch| *epoch >= Epoch(0));

@@ -107,7 +107,7 @@ impl Reader {
             WalkEnd::EndOfSegment => job.finish(src),
             WalkEnd::Short => src.failure(base, job.cursor.at, OfflineReason::Missing),
             WalkEnd::Corrupt | WalkEnd::Stopped => {
-                src.failure(base, job.cursor.at, OfflineReason::Damaged)
+                src.failure(base, job.cursor.at, OfflineReason::CORRUPT)
             }
         }
     }

@@ -69,7 +69,7 @@ impl Recovery {
             }
             (Some(_), Some(_)) if !may_be_foreign => {
                 let path = env.dir.join(partition_metadata::FILE_NAME);
-                return Err(Failure::Offline(path, None, OfflineReason::Damaged));
+                return Err(Failure::Offline(path, None, OfflineReason::CORRUPT));
             }
             (found, Some(_)) => {
                 self.topic_id = found;

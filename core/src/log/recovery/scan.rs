@@ -219,11 +219,11 @@ impl Recovery {
                 segment.indexes = Indexes::Memory(Box::new(MemoryIndex::new(segment.base)));
                 self.start_scan(w, None);
             }
-            ChunkEnd::Corrupt => self.end_scan(w, OfflineReason::Damaged)?,
+            ChunkEnd::Corrupt => self.end_scan(w, OfflineReason::CORRUPT)?,
             ChunkEnd::Stop => {
                 self.recovery_point = self.recovery_point.min(self.end);
                 self.flushed = self.flushed.min(self.end);
-                self.end_scan(w, OfflineReason::Damaged)?;
+                self.end_scan(w, OfflineReason::CORRUPT)?;
             }
         }
         Ok(())

@@ -338,7 +338,7 @@ impl Deletion {
 
 /// Returns Kafka's name for the directory of a removed partition, `<topic>-<partition>.<id>-<suffix>`, at most 255 characters long.
 #[must_use]
-pub fn folder_name(partition: &TopicPartition, id: Uuid, suffix: &str) -> String {
+pub fn set_aside_name(partition: &TopicPartition, id: Uuid, suffix: &str) -> String {
     let Uuid(id) = id;
     let hex: String = id.iter().map(|byte| format!("{byte:02x}")).collect();
     let rest = format!("-{}.{hex}-{suffix}", partition.partition);

@@ -9,7 +9,7 @@ use std::{
     ops::{Deref, Range},
 };
 
-pub use self::deletion::folder_name;
+pub use self::deletion::set_aside_name;
 pub(super) use self::{
     files::{Remover, Truncation},
     indexes::IndexWrite,

@@ -9,9 +9,9 @@ use crate::{
     batch::{BatchBuilder, Compression, CompressionType, NewRecord},
     ids::{Epoch, Offset, TopicName, TopicPartition, Uuid},
     log::{
-        AppendBatch, AppendError, Appended, FetchSlice, FlushMark, FlushSet, FoundOffset, Log,
-        LogConfig, LogContext, LogEvent, LookupOutcome, LookupTarget, OpenHint, ReadError, ReadId,
-        ReadOutcome, ReadRequest,
+        AppendBatch, AppendError, Appended, FetchSlice, FlushSet, FoundOffset, Log, LogConfig,
+        LogContext, LogEvent, LookupOutcome, LookupTarget, OpenHint, PendingFlush, ReadError,
+        ReadId, ReadOutcome, ReadRequest,
     },
     planted::PlantedSet,
     storage::{
@@ -37,7 +37,7 @@ pub(super) struct Host {
     pub(super) planted: PlantedSet,
     /// Operations submitted and not performed, with the tick of their submission.
     waiting: Vec<(u64, StorageOp)>,
-    pending_flush: Option<(FlushMark, u64)>,
+    pending_flush: Option<(PendingFlush, u64)>,
     /// Randomizes the order of operations; FIFO if `None`.
     pub(super) order: Option<Draw>,
     /// How many operations may still be performed.
@@ -176,12 +176,12 @@ impl Host {
             Some((predicate, kind)) if predicate(&op.op) => Err(StorageFault::new(kind)),
             _ => self.disk.perform(&op.op, submitted),
         };
-        if let Some((mark, seq)) = self.pending_flush
+        if let Some((flush, seq)) = self.pending_flush
             && seq == op.id.seq
         {
             self.pending_flush = None;
             match result {
-                Ok(_) => self.with(|log, cx| log.flush_done(cx, mark)),
+                Ok(_) => self.with(|log, cx| log.flush_done(cx, flush)),
                 Err(fault) => self.with(|log, cx| log.fail(cx, fault)),
             }
             return;
@@ -218,11 +218,11 @@ impl Host {
             return;
         }
         let mut set = FlushSet::default();
-        let Some(mark) = self.log.flush_set(&mut set) else {
+        let Some(flush) = self.log.flush_set(&mut set) else {
             return;
         };
         let id = self.queue.submit(Owner(99), set.into_op());
-        self.pending_flush = Some((mark, id.seq));
+        self.pending_flush = Some((flush, id.seq));
         self.with(|_, _| {});
     }
 

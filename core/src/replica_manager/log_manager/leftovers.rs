@@ -14,7 +14,7 @@ use super::{Env, LogManager, random_id};
 use crate::{
     event::Event,
     ids::{TopicPartition, Uuid},
-    log::{folder_name, partition_metadata},
+    log::{partition_metadata, set_aside_name},
     logdir::names,
     replication::{ForeignFolder, Partitions},
     storage::{
@@ -229,7 +229,7 @@ impl LogManager {
         let suffix = if is_empty { "delete" } else { "stray" };
         let from = self.root.join(&name.to_string());
         let id = random_id(env.rng);
-        let to = self.root.join(&folder_name(&name, id, suffix));
+        let to = self.root.join(&set_aside_name(&name, id, suffix));
         if !is_empty {
             env.emit(Event::FolderPutAside {
                 partition: name.clone(),

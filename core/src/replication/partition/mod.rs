@@ -31,7 +31,7 @@ use crate::{
     event::{Event, OfflineReason, StartReason},
     ids::{Epoch, Offset, TopicPartition, Uuid},
     log::{
-        FlushMark, FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId,
+        FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, PendingFlush, ReadId,
         ReadOutcome, ReadRequest, Removals,
     },
     storage::Completion,
@@ -243,7 +243,7 @@ impl Partition {
     }
 
     /// Adds what must be synced for all written records to be durable.
-    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<FlushMark> {
+    pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
         let mark = self.log.flush_set(set);
         let end = mark.map(|_| self.log.written_end());
         self.flush_interval.on_submitted(end);
@@ -251,7 +251,12 @@ impl Partition {
     }
 
     /// Takes note of a sync that covered a flush set.
-    pub fn on_flushed(&mut self, log: &mut LogContext<'_>, mark: FlushMark, effects: &mut Effects) {
+    pub fn on_flushed(
+        &mut self,
+        log: &mut LogContext<'_>,
+        mark: PendingFlush,
+        effects: &mut Effects,
+    ) {
         self.flush_interval.on_flushed();
         self.log.flush_done(log, mark);
         self.settle(log, effects);

@@ -7,7 +7,7 @@ use super::{Partition, Role};
 use crate::{
     event::Event,
     ids::{Epoch, Offset, Uuid},
-    log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, folder_name},
+    log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, set_aside_name},
     planted::Planted,
     replication::{
         Effects,
@@ -144,7 +144,7 @@ impl Partition {
         let mut id = self.topic_id.0;
         id[4..8].copy_from_slice(&self.assignment.epoch.0.to_be_bytes());
         id[8..].copy_from_slice(&self.log.end().to_be_bytes());
-        let name = folder_name(&self.name, Uuid(id), "truncated");
+        let name = set_aside_name(&self.name, Uuid(id), "truncated");
         let dir = self.log.dir().parent().join(&name);
         let path = dir.join(&format!("{from:020}.log"));
         let op = log

@@ -17,7 +17,7 @@ use crate::{
     config::MemoryBudget,
     ids::{NodeId, TopicName, TopicPartition, Uuid},
     log::{
-        FlushMark, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, ReadId, ReadOutcome,
+        Log, LogContext, LogEvent, LookupOutcome, LookupTarget, PendingFlush, ReadId, ReadOutcome,
         ReadRequest,
     },
     logdir::Flusher,
@@ -49,7 +49,7 @@ pub struct Partitions {
     slots: Vec<Option<Box<Partition>>>,
     topics: BTreeMap<TopicName, TopicEntry>,
     names: BTreeMap<Uuid, TopicName>,
-    flusher: Flusher<SlotId, FlushMark>,
+    flusher: Flusher<SlotId, PendingFlush>,
     opening: opening::OpenQueue,
     timers: BTreeSet<(Instant, SlotId)>,
     armed: BTreeMap<SlotId, Instant>,

@@ -16,7 +16,7 @@ use std::{
 use seedlog_core::{
     controller::decide::invalid_topic_name,
     ids::{Offset, TopicName, TopicPartition, Uuid},
-    log::{checkpoint, folder_name, partition_metadata},
+    log::{checkpoint, partition_metadata, set_aside_name},
     logdir::{SyncedMarks, files},
     storage::{FilePath, LogDirId, Owner},
 };
@@ -209,7 +209,7 @@ fn range(from: Offset, to: Offset) -> String {
 /// Copies the segment that will be truncated, and links the later ones, which will be removed.
 fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBuf> {
     let mut paths = (1..u128::MAX)
-        .map(|number| root.join(folder_name(name, Uuid(number.to_be_bytes()), "corrupt")));
+        .map(|number| root.join(set_aside_name(name, Uuid(number.to_be_bytes()), "corrupt")));
     let backup = paths
         .find(|path| !path.exists())
         .expect("a directory has finitely many entries");
