@@ -99,6 +99,10 @@ impl Raft {
             .uncommitted
             .pop_front_if(|entry| entry.next_offset <= committed)
         {
+            assert!(
+                entry.next_offset > self.high_watermark,
+                "a committed entry is committed again"
+            );
             // Entries are committed as a whole.
             self.high_watermark = entry.next_offset;
             self.commit(entry);
