@@ -243,7 +243,9 @@ impl Replicas<'_> {
                     .entry((mark.base, mark.digest))
                     .and_modify(|is_behind_hole| *is_behind_hole = true);
             }
+            // A replica is erased when it is renamed for deletion, not when its files go.
             let files = disk.files().into_iter();
+            let files = files.filter(|(path, _)| !path.contains("-delete/"));
             for (_, file) in files
                 .filter(|(path, file)| path.contains(&self.directory) && !segments.contains(file))
             {

@@ -189,6 +189,29 @@ fn last_copy_may_be_set_aside_but_not_removed_from_there() {
     assert!(bench.rejects("are on no disk"));
 }
 
+#[test]
+fn replica_is_erased_when_it_is_renamed_for_deletion() {
+    for is_last in [true, false] {
+        let mut bench = acknowledged(Durability::default(), policy(true, 2), ALL);
+        lose_tail(&mut bench, 0, Cause::Restore);
+        if is_last {
+            lose_tail(&mut bench, 1, Cause::Restore);
+        }
+        bench.on(2);
+        let [from, dir] = ["t-0", "t-0.1-delete"].map(|it| FilePath::root(LogDirId(0)).join(it));
+        let to = dir.clone();
+        bench.disk.apply(&FileOp::Rename { from, to }).unwrap();
+        bench.show_disks();
+        if !is_last {
+            lose_tail(&mut bench, 1, Cause::Power);
+            bench.on(2);
+            bench.disk.apply(&FileOp::RemoveDir { dir }).unwrap();
+            bench.show_disks();
+        }
+        assert_eq!(bench.rejects("are on no disk"), is_last);
+    }
+}
+
 /// The metadata of three brokers, in which broker 1 has just been elected.
 fn election(are_others_fenced: bool) -> Vec<Bytes> {
     let broker = |id: &i32| {
