@@ -250,7 +250,14 @@ impl Cluster {
     pub(crate) fn propose(&mut self, now: Now, number: u64, request: AlterPartitionRequestData) {
         let request = ControllerRequest::AlterPartition(request, ALTER_PARTITION);
         let purpose = Purpose::InSyncSets(number);
-        self.errands.add(now.instant, request, purpose, OWN_MS);
+        self.errands
+            .add(now.instant, request, purpose, self.timeout_ms());
+    }
+
+    /// Returns how long a request of this broker waits for the controller.
+    fn timeout_ms(&self) -> u64 {
+        let seconds = self.planted.small_limit();
+        seconds.map_or(OWN_MS, |seconds| u64::from(seconds) * 1_000)
     }
 
     /// Lets the controller here decide on a request that came over its listener; the reply is NOT_CONTROLLER if it does not.

@@ -1,18 +1,56 @@
 //! QuorumSuperset: the leader waits for every replica that the controller may elect: its maximal ISR holds all that the controller
-//! has committed as in sync.
+//! has committed as in sync, and all that a late copy of a proposal could still add.
 
 use std::collections::BTreeMap;
 
 use seedlog_core::ids::{Epoch, NodeId};
 
 use super::{Checker, Seen, Verdict};
-use crate::{ghost::Ghost, history::Place};
+use crate::{ghost::Ghost, history::Place, node::PartitionProbe};
 
 /// See the module.
 #[derive(Debug, Default)]
 pub(super) struct QuorumSuperset {
     /// The epoch and the high watermark of each leader looked at last.
     looked: BTreeMap<(usize, Place), (Epoch, i64)>,
+    /// The partition epoch in which each leader proposed to add a replica last, and that replica.
+    proposed: BTreeMap<(usize, Place), ((Epoch, i32), NodeId)>,
+}
+
+impl QuorumSuperset {
+    /// A leader may withdraw a proposal only when the controller has not applied it and no longer can. The next append would
+    /// be committed without that replica, whether or not this run has one.
+    fn check_withdrawal(
+        &mut self,
+        ghost: &Ghost,
+        (node, place): (usize, Place),
+        leader: &PartitionProbe,
+        verdict: &mut Verdict<'_>,
+    ) -> Option<()> {
+        let epochs = (leader.leader_epoch, leader.partition_epoch);
+        let mut maximal = leader.maximal_isr.iter();
+        let before = match maximal.find(|id| !leader.isr.contains(id)) {
+            Some(joining) => self.proposed.insert((node, place), (epochs, *joining)),
+            None => self.proposed.remove(&(node, place)),
+        };
+        let (_, replica) =
+            before.filter(|(then, id)| *then == epochs && !leader.maximal_isr.contains(id))?;
+        let committed = ghost.isr_under(place, leader.leader_epoch)?;
+        let is_open = committed.partition_epoch == leader.partition_epoch
+            && ghost.agreed_epoch(place) == Some(leader.leader_epoch);
+        if is_open || committed.members.contains(&ghost.node(replica)?) {
+            verdict.fail(
+                "a leader waits for a proposed replica while the controller has added it or still can",
+                format!(
+                    "broker {} {} withdrew replica {replica} in partition epoch {}; committed is {committed:?}",
+                    node + 1,
+                    leader.partition,
+                    leader.partition_epoch
+                ),
+            );
+        }
+        Some(())
+    }
 }
 
 impl Checker for QuorumSuperset {
@@ -32,6 +70,7 @@ impl Checker for QuorumSuperset {
             let Some(place) = partition.place else {
                 continue;
             };
+            self.check_withdrawal(ghost, (*node, place), partition, verdict);
             let now = partition.high_watermark;
             let epoch = partition.leader_epoch;
             let before = self.looked.insert((*node, place), (epoch, now));
@@ -73,10 +112,7 @@ impl Checker for QuorumSuperset {
 mod tests {
     use super::*;
 
-    use crate::{
-        checker::bench::{Bench, REPLICATED, sound},
-        node::PartitionProbe,
-    };
+    use crate::checker::bench::{Bench, REPLICATED, sound};
 
     #[test]
     fn leader_that_does_not_wait_for_an_in_sync_replica_is_rejected() {
@@ -90,11 +126,33 @@ mod tests {
         };
         let mut bench = Bench::of(QuorumSuperset::default(), REPLICATED);
         bench.probe(led(5, &[1, 2]));
-        bench.probe(led(6, &[1, 2, 3]));
+        bench.probe(led(6, &[1, 2]));
         bench.probe(led(6, &[1]));
         assert!(bench.is_ok(), "it does not move");
         bench.probe(led(7, &[1]));
         assert!(bench.rejects("node 1 is in sync in partition epoch 4"));
+    }
+
+    #[test]
+    fn proposal_is_withdrawn_only_when_it_cannot_be_applied() {
+        let state = |partition_epoch, isr: &[i32], maximal: &[i32]| PartitionProbe {
+            partition_epoch,
+            isr: isr.iter().copied().map(NodeId).collect(),
+            maximal_isr: maximal.iter().copied().map(NodeId).collect(),
+            ..sound()
+        };
+        for (epoch, isr, is_ok) in [(4, &[1][..], false), (5, &[1, 2], false), (5, &[1], true)] {
+            let mut bench = Bench::of(QuorumSuperset::default(), REPLICATED);
+            bench.probe(state(4, &[1], &[1, 2]));
+            bench.on(1);
+            bench.probe(PartitionProbe {
+                leads: false,
+                ..state(epoch, isr, isr)
+            });
+            bench.on(0);
+            bench.probe(state(4, &[1], &[1]));
+            assert_eq!(!bench.rejects("withdrew replica 2"), is_ok);
+        }
     }
 
     #[test]

@@ -442,9 +442,13 @@ impl Cluster {
                 return;
             }
         };
-        if side == Side::Dialer && !self.intercept_request(node, link, &bytes) {
+        let sent = match side {
+            Side::Dialer => self.intercept_request(node, link, bytes),
+            Side::Acceptor => Some(bytes),
+        };
+        let Some(bytes) = sent else {
             return self.break_connection(node, connection);
-        }
+        };
         self.tally.frames += 1;
         self.engine.fold(link.0);
         self.engine.fold_bytes(&bytes);

@@ -7,7 +7,15 @@ use seedlog_core::{
     broker::Input,
     ids::ConnectionId,
     protocol::{
-        ApiKey, ErrorCode, FRAME_PREFIX_BYTES, ResponseBody, encode_response, messages as m,
+        ApiKey, DecodeLimits, ErrorCode, FRAME_PREFIX_BYTES, Listener, RequestBody, ResponseBody,
+        decode_request, encode_request, encode_response,
+        messages::{
+            self as m,
+            write_txn_markers_response::{
+                WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
+                WritableTxnMarkerTopicResult,
+            },
+        },
     },
 };
 
@@ -39,22 +47,27 @@ impl Cluster {
         Effect::Later
     }
 
-    /// Decides the fate of a request that `node` is about to send; returns whether it is sent.
-    pub(super) fn intercept_request(&mut self, node: usize, link: LinkId, frame: &Bytes) -> bool {
+    /// Decides the fate of a request that `node` is about to send; returns what is sent, or `None` if the connection breaks first.
+    pub(super) fn intercept_request(
+        &mut self,
+        node: usize,
+        link: LinkId,
+        frame: Bytes,
+    ) -> Option<Bytes> {
         let now = self.now();
         let armed = self.request_faults.armed.get_mut(&node);
         let Some((until, failures)) = armed.filter(|(until, _)| now < *until) else {
-            return true;
+            return Some(frame);
         };
         let Some(&[k0, k1, v0, v1, c0, c1, c2, c3]) = frame[FRAME_PREFIX_BYTES..].first_chunk()
         else {
-            return true;
+            return Some(frame);
         };
         let (key, until) = (i16::from_be_bytes([k0, k1]), *until);
         let count = failures.entry(key).or_default();
         let api = ApiKey::from_i16(key).filter(|_| *count < FAILURES_MAX);
         let Some(api) = api.filter(|_| self.chance.one_in(2)) else {
-            return true;
+            return Some(frame);
         };
         *count += 1;
         self.tally.fault(REQUEST_FAILURE).effective += 1;
@@ -62,29 +75,35 @@ impl Cluster {
         let error = *self
             .chance
             .pick(&[ErrorCode::RequestTimedOut, ErrorCode::NotController]);
-        let (fate, is_sent) = match (self.chance.below(5), error_response(api, error)) {
-            (0 | 1, Some(body)) => {
-                let frame = encode_response(i16::from_be_bytes([v0, v1]), id, body);
-                let frame = frame.expect("the sender knows this version");
-                let response = Some(frame.slice(FRAME_PREFIX_BYTES..));
+        let (fate, sent) = match (self.chance.below(6), error_response(api, &frame, error)) {
+            (draw @ 0..=2, Some(body)) => {
+                let response = encode_response(i16::from_be_bytes([v0, v1]), id, body);
+                let response = response.expect("the sender knows this version");
+                let response = Some(response.slice(FRAME_PREFIX_BYTES..));
                 self.request_faults.doomed.insert((link, id), response);
-                ("gets an error after it took effect", true)
+                if draw == 0 {
+                    ("gets an error after it took effect", Some(frame))
+                } else {
+                    // A request without effect keeps the responses on this connection in order.
+                    let idle = encode_request(0, id, "", &m::ApiVersionsRequestData::default());
+                    ("gets an error and has no effect", idle.ok())
+                }
             }
-            (0 | 2, _) => {
+            (0 | 3, _) => {
                 self.request_faults.doomed.insert((link, id), None);
-                ("loses its response", true)
+                ("loses its response", Some(frame))
             }
-            (1 | 3, _) => {
+            (1 | 4, _) => {
                 let late = now.plus_millis(self.chance.magnitude(10..=10_000));
                 self.network.stall_link(link, late.min(until));
                 self.engine.schedule(late.min(until), Happening::CutOver);
-                ("is delayed", true)
+                ("is delayed", Some(frame))
             }
-            _ => ("is lost", false),
+            _ => ("is lost", None),
         };
         let (name, id) = (api.spec().name, self.hosts[node].seat.id);
         self.trace_line(|| What::Fault(format!("a {name} request of broker {id} {fate}")));
-        is_sent
+        sent
     }
 
     /// Returns a response as its receiver gets it; `None` if the connection breaks first.
@@ -115,8 +134,8 @@ impl Cluster {
     }
 }
 
-/// The response of a controller that lost its leadership, or timed out, before the request's records were committed.
-fn error_response(api: ApiKey, error: ErrorCode) -> Option<ResponseBody> {
+/// The response of a node that lost its leadership, or timed out, before the request's records were committed.
+fn error_response(api: ApiKey, frame: &Bytes, error: ErrorCode) -> Option<ResponseBody> {
     macro_rules! failed {
         ($response:ident) => {
             Some(m::$response::default().with_error_code(error.code()).into())
@@ -128,6 +147,32 @@ fn error_response(api: ApiKey, error: ErrorCode) -> Option<ResponseBody> {
         ApiKey::AssignReplicasToDirs => failed!(AssignReplicasToDirsResponseData),
         ApiKey::BrokerHeartbeat => failed!(BrokerHeartbeatResponseData),
         ApiKey::BrokerRegistration => failed!(BrokerRegistrationResponseData),
+        ApiKey::WriteTxnMarkers => timed_out_markers(frame),
         _ => None,
     }
+}
+
+fn timed_out_markers(frame: &Bytes) -> Option<ResponseBody> {
+    let limits = DecodeLimits::new(Listener::Broker);
+    let request = decode_request(&frame.slice(FRAME_PREFIX_BYTES..), &limits).ok()?;
+    let RequestBody::WriteTxnMarkers(request) = request.body else {
+        return None;
+    };
+    let partition = |index: &i32| {
+        WritableTxnMarkerPartitionResult::default()
+            .with_partition_index(*index)
+            .with_error_code(ErrorCode::RequestTimedOut.code())
+    };
+    let markers = request.markers.iter().map(|marker| {
+        let topics = marker.topics.iter().map(|topic| {
+            WritableTxnMarkerTopicResult::default()
+                .with_name(topic.name.clone())
+                .with_partitions(topic.partition_indexes.iter().map(partition).collect())
+        });
+        WritableTxnMarkerResult::default()
+            .with_producer_id(marker.producer_id)
+            .with_topics(topics.collect())
+    });
+    let response = m::WriteTxnMarkersResponseData::default().with_markers(markers.collect());
+    Some(response.into())
 }

@@ -2,13 +2,21 @@
 
 use super::cluster::aimed;
 use crate::{
-    plan::{Aim, Fault},
+    plan::{Aim, Fault, Glob, PlannedDiskFault},
     random::Streams,
     scenario::Scenario,
 };
 
-/// Adds small limits, batched storage completions, failing internal requests and faults in rare operations, each to half of
-/// the seeds. It changes only the plan.
+/// Files that are written rarely, so that a disk which is full for a while seldom meets them.
+const RARE_FILES: [&str; 4] = [
+    "log-start-offset-checkpoint*",
+    "recovery-point-offset-checkpoint*",
+    "replication-offset-checkpoint*",
+    "*/leader-epoch-checkpoint*",
+];
+
+/// Adds small limits, batched storage completions, failing internal requests, faults in rare operations and no space for
+/// rarely written files, each to half of the seeds. It changes only the plan.
 #[must_use]
 pub fn with_rare_paths(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("rare-paths");
@@ -46,6 +54,19 @@ pub fn with_rare_paths(mut scenario: Scenario, seed: u64) -> Scenario {
                 fault,
             };
             scenario = scenario.fault_at(stream.within(0..=lasting_ms), fault);
+        }
+    }
+    if stream.one_in(2) {
+        let file = *stream.pick(&RARE_FILES);
+        for node in (0..nodes).cycle().take(3 * nodes) {
+            let fault = PlannedDiskFault::FailWrite {
+                file: Glob::new(file),
+                times: 1,
+                no_space: true,
+                short: stream.one_in(2),
+            };
+            let at = stream.within(0..=lasting_ms);
+            scenario = scenario.fault_at(at, Fault::Disk { node, fault });
         }
     }
     scenario

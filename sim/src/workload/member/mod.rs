@@ -95,7 +95,7 @@ enum Request {
     JoinGroup,
     SyncGroup { generation: i32 },
     Heartbeat,
-    ConsumerGroupHeartbeat,
+    ConsumerGroupHeartbeat { is_full: bool },
     Leave,
     OffsetCommit { tenure: u32, offsets: Offsets },
     OffsetFetch,
@@ -362,9 +362,10 @@ impl Member {
                     &self.process.identity,
                     &self.fetcher,
                 );
+                let is_full = body.rebalance_timeout_ms != -1;
                 self.coordinator.send(
                     now,
-                    (sent, Request::ConsumerGroupHeartbeat),
+                    (sent, Request::ConsumerGroupHeartbeat { is_full }),
                     consumer::VERSION,
                     &body,
                 );

@@ -33,7 +33,7 @@ impl Member {
                 return self.restart(now, self.process.leaves_for_ms.unwrap_or(0));
             }
             (_, None) => Err(Failure::Error(ErrorCode::NetworkException)),
-            (Request::JoinGroup | Request::ConsumerGroupHeartbeat, _)
+            (Request::JoinGroup | Request::ConsumerGroupHeartbeat { .. }, _)
                 if self.process.dies_joining =>
             {
                 return self.restart(now, 0);
@@ -43,8 +43,8 @@ impl Member {
                 self.on_sync(sent, generation, &bytes)
             }
             (Request::Heartbeat, Some(bytes)) => self.on_heartbeat(&bytes),
-            (Request::ConsumerGroupHeartbeat, Some(bytes)) => {
-                self.on_consumer_heartbeat(now, sent, &bytes)
+            (Request::ConsumerGroupHeartbeat { is_full }, Some(bytes)) => {
+                self.on_consumer_heartbeat(now, sent, is_full, &bytes)
             }
             (Request::OffsetCommit { tenure, offsets }, Some(bytes)) => {
                 self.on_commit(sent, tenure, offsets, &bytes)
@@ -148,9 +148,16 @@ impl Member {
         &mut self,
         now: Now,
         sent: Instant,
+        is_full: bool,
         bytes: &Bytes,
     ) -> Result<(), Failure> {
         let (epoch, assignment) = consumer::read_heartbeat(&self.profile, &self.fetcher, bytes)?;
+        // It is the only way for a member to recover an assignment whose response was lost.
+        if is_full && assignment.is_none() {
+            return Err(Failure::Garbled(
+                "the response to a full heartbeat has no assignment".to_owned(),
+            ));
+        }
         let is_first = std::mem::replace(&mut self.process.identity.epoch, epoch) < 0;
         self.process.step = Step::Stable;
         if let Some(assignment) = assignment {

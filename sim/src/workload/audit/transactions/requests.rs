@@ -19,7 +19,7 @@ use crate::{
     workload::{
         Target,
         audit::{
-            script::{Step, succeeded},
+            script::{Step, check, succeeded},
             text,
         },
     },
@@ -76,9 +76,18 @@ impl<'a> Identity<'a> {
             })
             .await?;
         succeeded(response.error_code)?;
+        self.granted(response.producer_id, response.producer_epoch)
+    }
+
+    fn granted(self, producer_id: i64, epoch: i16) -> Step<Self> {
+        check(
+            epoch < i16::MAX,
+            "a producer gets an epoch that a later one can fence",
+            (producer_id, epoch),
+        )?;
         Ok(Self {
-            producer_id: response.producer_id,
-            epoch: response.producer_epoch,
+            producer_id,
+            epoch,
             ..self
         })
     }
@@ -196,7 +205,7 @@ impl<'a> Identity<'a> {
             })
             .await?;
         if self.is_v2() {
-            (self.producer_id, self.epoch) = (response.producer_id, response.producer_epoch);
+            self = self.granted(response.producer_id, response.producer_epoch)?;
         }
         Ok((response.error_code, self))
     }
