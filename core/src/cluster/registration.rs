@@ -148,7 +148,6 @@ impl Registration {
             Some(ErrorCode::None) => {
                 // What was learnt while it was appended here may have been lost with this node's leadership.
                 self.epoch = Some(answer.broker_epoch);
-                // Until it is heard of, what a dead incarnation sent before and comes late could take its place.
                 self.heartbeat_due = Some(Instant::ORIGIN);
                 Ok(false)
             }

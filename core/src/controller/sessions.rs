@@ -27,6 +27,8 @@ struct Session {
     /// Whether this controller got a heartbeat, and saw no reset since.
     is_confirmed: bool,
     is_inherited: bool,
+    /// Whether the registration began it, and no heartbeat has followed.
+    is_new: bool,
     /// The last record that the broker said it has read.
     metadata_offset: Offset,
     /// The last record of its controlled shutdown, once its partitions are moved.
@@ -71,11 +73,24 @@ impl Sessions {
             expires,
             is_confirmed: true,
             is_inherited: false,
+            is_new: false,
             metadata_offset,
             shutdown_offset,
             is_disk_stalled: false,
         };
         self.by_broker.insert(broker, session);
+    }
+
+    /// Starts the session of a new incarnation.
+    pub(super) fn register(&mut self, broker: NodeId, epoch: i64, expires: Instant) {
+        self.touch(broker, epoch, expires, -1);
+        self.by_broker
+            .entry(broker)
+            .and_modify(|it| it.is_new = true);
+    }
+
+    pub(super) fn is_new(&self, broker: NodeId) -> bool {
+        self.by_broker.get(&broker).is_some_and(|it| it.is_new)
     }
 
     /// Notes, once, where the last record of a broker's controlled shutdown stands.

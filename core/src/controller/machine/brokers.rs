@@ -45,6 +45,11 @@ impl Controller {
                 || (!leading.sessions.is_confirmed(id) && is_same_node(known, request))
         };
         session.is_valid &= !image.broker(id).is_some_and(has_restarted);
+        // Before its first heartbeat a broker is protected from those alone, not from another node, as in Kafka.
+        let is_other_node = |known: &BrokerImage| !is_same_node(known, request);
+        session.is_valid &=
+            !(leading.sessions.is_new(id) && image.broker(id).is_some_and(is_other_node));
+        let expires = self.session_end(now);
         let step = register_broker(image, &context, request, leading.log_end, Some(session));
         let is_amended = image
             .broker(id)
@@ -54,8 +59,9 @@ impl Controller {
             Ok(RegistrationStep::Cleanup(records)) => return Some(records),
             Ok(RegistrationStep::Registered(decision)) => {
                 if !is_amended {
-                    // The session of the incarnation before; the new one has one from its first heartbeat on (as in Kafka).
-                    leading.sessions.forget(id);
+                    leading
+                        .sessions
+                        .register(id, decision.reply.broker_epoch, expires);
                 }
                 leading.append(decision.records, &mut self.outputs);
                 decision.reply

@@ -75,8 +75,11 @@ fn new_incarnation_waits_for_the_session_of_the_one_that_lives() {
         77,
         "stale epoch"
     );
-    // It has not been heard of yet, so it may be dead already.
-    assert_eq!(quorum.register(&registration_of(2, 9)).error_code, 0);
+    // Before its first heartbeat it keeps out a late request of its dead predecessor, but not another node.
+    let mut third = registration_of(2, 7);
+    assert_eq!(quorum.register(&third).error_code, 101);
+    third.log_dirs = vec![Uuid([77; 16]).into()];
+    assert_eq!(quorum.register(&third).error_code, 0);
 }
 
 #[test]
