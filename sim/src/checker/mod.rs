@@ -39,8 +39,6 @@ mod exemptions;
 mod failed_disk;
 mod fit_members;
 mod healing;
-#[cfg(test)]
-mod histories;
 mod hw_monotonic_view;
 mod hw_sound;
 mod identity_rule;
@@ -75,6 +73,8 @@ mod snapshot_content;
 mod snapshot_log;
 mod stable_leader;
 mod strong_isr;
+#[cfg(test)]
+mod tests;
 mod trunc_below_hw;
 mod trunc_converges;
 mod unclean_exclusion;

@@ -125,7 +125,12 @@ impl Polls {
                     self.last.insert((*client, *place), (*record, left));
                 }
                 let next = records.last().map_or(*from, |record| record.offset + 1);
-                let stood = self.next.insert((*client, *place), next)?;
+                // The reader passes a corrupt batch, whose end is unknown. inconsistent-offsets judges the corruption.
+                let stood = if records.last().is_some_and(|record| record.value.is_none()) {
+                    self.next.remove(&(*client, *place))
+                } else {
+                    self.next.insert((*client, *place), next)
+                }?;
                 let told = self.starts.get(place).copied().unwrap_or_default();
                 let start = told.max(ghost.start(*place));
                 let jumps = *from < stood || *from > stood.max(start);
@@ -183,7 +188,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        checker::bench::{Bench, REPLICATED, sound},
+        checker::bench::{Bench, REPLICATED, records, sound},
         node::PartitionProbe,
     };
 
@@ -201,6 +206,25 @@ mod tests {
         assert!(bench.is_ok());
         bench.read(4, &[5]);
         assert!(bench.rejects("stood at 3 of t-0 and went on at 4"));
+    }
+
+    #[test]
+    fn poll_after_a_corrupt_batch_may_start_at_its_end() {
+        let mut bench = Bench::new(PollSkip::default(), true);
+        let mut records = records(0, &[1, 2]);
+        records[1].value = None;
+        bench.note(Note::Polled {
+            place: Place(0),
+            from: 0,
+            records,
+            high_watermark: 9,
+            log_start: 0,
+            asked: 0,
+        });
+        bench.read(3, &[4]);
+        assert!(bench.is_ok());
+        bench.read(5, &[6]);
+        assert!(bench.rejects("stood at 4"));
     }
 
     #[test]

@@ -18,6 +18,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct RecoveryOracle {
     left: BTreeMap<usize, Left>,
+    /// Logs that a fault changed since they last opened. The exemption of a repaired log can end in the step in which it opens.
+    corrupted: BTreeSet<(usize, Place)>,
     /// Logs that opened in this step: start and end.
     opened: Vec<(usize, Place, i64, i64)>,
 }
@@ -115,11 +117,15 @@ impl RecoveryOracle {
             NodeChange::Wiped => {
                 self.left.remove(&node);
             }
+            NodeChange::Damaged(_) => {
+                let all = ghost.places().all();
+                let corrupt = all.filter(|place| ghost.is_corrupt_on(node, *place));
+                self.corrupted.extend(corrupt.map(|place| (node, place)));
+            }
             NodeChange::Started
             | NodeChange::StopAsked
             | NodeChange::LostDirty { .. }
             | NodeChange::Ready
-            | NodeChange::Damaged(_)
             | NodeChange::Lied
             | NodeChange::LeftBehind => {}
         }
@@ -134,6 +140,7 @@ impl RecoveryOracle {
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
+        let is_corrupt = self.corrupted.remove(&(node, place)) || ghost.is_corrupt_on(node, place);
         let Some(Left { logs, by_power }) = self.left.get_mut(&node) else {
             return;
         };
@@ -145,7 +152,7 @@ impl RecoveryOracle {
         let left = left.as_slice();
         let name = ghost.places().partition(place);
         // Past bytes that went bad, what was never synced is beyond every promise.
-        let only_synced = by_power || ghost.is_corrupt_on(node, place);
+        let only_synced = by_power || is_corrupt;
         let kept = kept(left, ghost.start(place), only_synced);
         let now = ghost::view(ghost.places(), disk)
             .remove(&place)
@@ -163,7 +170,7 @@ impl RecoveryOracle {
                 verdict.allow(past_mark(ghost, place));
                 return;
             }
-            if cut || (!there.contains(&mark.digest) && !ghost.is_corrupt_on(node, place)) {
+            if cut || (!there.contains(&mark.digest) && !is_corrupt) {
                 let was = if mark.durable.is_some() {
                     "synced"
                 } else {
@@ -191,7 +198,7 @@ impl RecoveryOracle {
                 );
             }
         }
-        if ghost.is_corrupt_on(node, place) {
+        if is_corrupt {
             // What went bad at rest is not what was written.
             return;
         }

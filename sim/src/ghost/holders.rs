@@ -85,11 +85,12 @@ impl Ghost {
         }
         holders.was_led = true;
         holders.possible.extend(isr.iter().chain(&maximal));
+        // A proposal of the unchanged ISR also says that the leader goes on without the others.
+        if has_min_isr {
+            holders.narrow(&maximal);
+        }
         if leader.is_isr_changing {
             return;
-        }
-        if has_min_isr {
-            holders.narrow(&isr);
         }
         for node in isr {
             let since = holders.sure.entry(node).or_insert(Since::Interrupted);

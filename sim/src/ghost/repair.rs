@@ -54,9 +54,15 @@ impl Ghost {
         self.known[place.0].damaged.len() >= self.promise(place).copies
     }
 
-    /// A fault changed a replica's segments. It has lost everything from its first hole on.
+    /// A fault changed a replica's segments. It has lost everything from its first hole on, or from a stale batch that a restore
+    /// brought back.
     pub(super) fn see_corruption(&mut self, at: SimTime, node: usize, place: Place, disk: &Disk) {
-        let from = self.intact_end(place, disk);
+        let log = intact_prefix(disk, &self.places.folder(place), self.start(place));
+        let stale = log.iter().find(|batch| {
+            let committed = self.committed_at(place, batch.base);
+            committed.is_some_and(|committed| !committed.is(batch))
+        });
+        let from = stale.map_or_else(|| self.intact_end(place, disk), |batch| batch.base);
         let known = &mut self.known[place.0];
         known.damaged.insert(node);
         known.unseen.insert(node);

@@ -97,12 +97,15 @@ pub(crate) fn run_around(
     if ready {
         unfinished = settle(&mut cluster, scenario);
         if !failed(&cluster) {
+            let offline = offline_events(&cluster);
             let undrained = drain(&mut cluster, scenario, streams, &targets);
             unfinished = unfinished.or(undrained);
-            let limit = cluster.now().plus_millis(GROUPS_MS);
-            cluster.run(limit, |cluster| {
-                cluster.jury().have_groups_settled(cluster.now())
-            });
+            settle_groups(&mut cluster);
+            // The drain reads everything, and so finds corruption whose repair takes time too.
+            if offline_events(&cluster) > offline {
+                calm(&mut cluster, scenario);
+                settle_groups(&mut cluster);
+            }
         }
     }
     let mut extra = Findings::default();
@@ -330,12 +333,7 @@ fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
     cluster.wind_down();
     let limit = cluster.now().plus_millis(scenario.settle_ms);
     let settled = cluster.run(limit, |cluster| cluster.all_idle() && cluster.all_ready());
-    if scenario.nodes() > 1 {
-        // Copies that lag catch up, replicas join, and everybody hears of it.
-        let limit = cluster.now().plus_millis(calm_ms(cluster, scenario));
-        cluster.run(limit, |_| false);
-        catch_up(cluster);
-    }
+    calm(cluster, scenario);
     let excused = cluster.all_ready() && has_lost_a_partition(cluster);
     (!settled && !failed(cluster) && !excused).then(|| {
         let ready = cluster.all_ready();
@@ -345,6 +343,26 @@ fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
             scenario.settle_ms
         )
     })
+}
+
+/// Lets replicas catch up and join the ISR, and the metadata spread.
+fn calm(cluster: &mut Cluster, scenario: &Scenario) {
+    if scenario.nodes() > 1 {
+        let limit = cluster.now().plus_millis(calm_ms(cluster, scenario));
+        cluster.run(limit, |_| false);
+        catch_up(cluster);
+    }
+}
+
+fn settle_groups(cluster: &mut Cluster) {
+    let limit = cluster.now().plus_millis(GROUPS_MS);
+    cluster.run(limit, |cluster| {
+        cluster.jury().have_groups_settled(cluster.now())
+    });
+}
+
+fn offline_events(cluster: &Cluster) -> Option<u64> {
+    cluster.tally().events.get("partition-offline").copied()
 }
 
 /// The bound on the handover from a hung disk starts only when the last network fault has timed out.

@@ -157,6 +157,34 @@ fn leader_that_proposed_to_go_on_alone_is_the_only_holder() {
 }
 
 #[test]
+fn leader_that_confirms_the_removal_of_the_others_is_the_only_holder() {
+    let mut bench = acknowledged(LostWrite, policy(true, 1), ALL);
+    bench.probe(PartitionProbe {
+        partition_epoch: 9,
+        is_isr_changing: true,
+        ..replica(0, &[1], 10)
+    });
+    lose_tail(&mut bench, 0, Cause::Restore);
+    bench.drain(FIRST_HALF);
+    assert!(bench.is_ok());
+}
+
+#[test]
+fn restored_directory_loses_the_records_that_a_longer_stale_tail_replaces() {
+    for (isr, is_allowed) in [(&[1][..], true), (ALL, false)] {
+        let mut bench = acknowledged(LostWrite, policy(true, 1), isr);
+        bench.disk = Disk::new(1);
+        log(&mut bench.disk, &[(0, 5), (5, 12)]);
+        bench.node(NodeChange::Damaged(&DamageDone {
+            path: "t-0/0.log".to_owned(),
+            at: 0,
+        }));
+        bench.drain(FIRST_HALF);
+        assert_eq!(!bench.rejects("at offset 5"), is_allowed);
+    }
+}
+
+#[test]
 fn only_a_fault_may_take_the_last_copy() {
     for (last, is_ok) in [(Cause::Broker, false), (Cause::Power, true)] {
         let mut bench = acknowledged(Durability::default(), policy(true, 2), ALL);
