@@ -34,7 +34,8 @@ impl Checker for ReadRepeat {
             return;
         }
         let left = cause.map_or(verdict.at(), |cause| cause.left);
-        for record in records {
+        // A corrupt batch yields no record; inconsistent-offsets judges it.
+        for record in records.iter().filter(|record| record.value.is_some()) {
             let now = (*record, left);
             let Some((before, since)) = self.read.insert((*place, record.offset), now) else {
                 continue;
@@ -75,6 +76,18 @@ mod tests {
             log_start: 0,
             asked: 0,
         }
+    }
+
+    #[test]
+    fn corrupt_batch_is_no_read_of_its_first_record() {
+        let mut bench = Bench::of(ReadRepeat::default(), REPLICATED);
+        let mut corrupt = records(0, &[1]);
+        corrupt[0].value = None;
+        bench.note(polled(corrupt));
+        bench.note(polled(records(0, &[1])));
+        assert!(bench.is_ok());
+        bench.note(polled(records(0, &[2])));
+        assert!(bench.rejects("client 0"));
     }
 
     #[test]
