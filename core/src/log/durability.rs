@@ -418,7 +418,9 @@ impl Durability {
         }
         let mut point = self.flushed_end.min(producers.recovery_point_max());
         if let Some(start) = epochs.first_unrecorded() {
-            point = point.min(start.max(segments.start()));
+            // An epoch at the log start may have begun below it, among batches that a restart can bring back. Recovery would
+            // check those against the stale file.
+            point = point.min(if start > segments.start() { start } else { 0 });
         }
         point = point.min(segments.recovery_point_max());
         self.limit_checkpoint(point.max(self.initial_recovery_point.min(self.flushed_end)))

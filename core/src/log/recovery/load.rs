@@ -103,7 +103,8 @@ impl Recovery {
         let from = self
             .recovery_point
             .saturating_sub((!self.hint.clean).into());
-        self.first = w.segments.floor(from).unwrap_or(0);
+        // A segment below the log start may have been deleted without an fsync, and have come back without its tail.
+        self.first = w.segments.floor(from.max(w.segments.start())).unwrap_or(0);
         self.at = self.first;
         self.is_recovered = !self.hint.clean || self.at + 1 < w.segments.len();
         self.read_indexes(w);

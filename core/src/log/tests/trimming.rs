@@ -4,7 +4,8 @@ use crate::{
     batch::CompressionType,
     event::{Event, StartReason},
     ids::{Epoch, Offset},
-    log::{LogConfig, LogEvent, OpenHint},
+    log::{AppendBatch, LogConfig, LogEvent, OpenHint},
+    storage::{FaultKind, FileOp},
     time::Timestamp,
 };
 
@@ -259,6 +260,42 @@ fn crash_at_every_operation_of_a_truncation_keeps_earlier_records() {
             break;
         }
     }
+}
+
+#[test]
+fn recovery_point_waits_for_an_unrecorded_epoch_that_the_log_start_has_passed() {
+    let mut host = filled(small_config(), 3);
+    let epoch_start = host.log.end();
+    let is_rename = |op: &FileOp| matches!(op, FileOp::Rename { .. });
+    host.fail = Some((is_rename, FaultKind::NoSpace));
+    for at in 0..2 {
+        let batch = AppendBatch::split(&batch(at)).unwrap();
+        host.with(|log, cx| log.append(cx, batch, Epoch(2)))
+            .unwrap();
+    }
+    host.flush_all();
+    host.with(|log, cx| log.delete_before(cx, epoch_start + 2, StartReason::DeleteRecords));
+    host.run();
+    assert_eq!(host.log.start(), epoch_start + 2);
+    assert!(!host.log.epochs_recorded());
+    assert!(host.log.recovery_point() <= epoch_start);
+}
+
+#[test]
+fn segment_below_the_log_start_may_come_back_without_its_tail() {
+    let host = filled(small_config(), 40);
+    let (start, end) = (host.log.probe().segments[1].0, host.log.end());
+    let (mut disk, hint) = host.stop();
+    let first = super::host::dir().join("00000000000000000000.log");
+    disk.overwrite(&first, Some(Vec::new()));
+    let hint = OpenHint {
+        log_start: start,
+        recovery_point: 0,
+        clean: false,
+        ..hint
+    };
+    let host = Host::opened(disk, small_config(), hint);
+    assert_eq!((host.log.start(), host.log.end()), (start, end));
 }
 
 #[test]
