@@ -64,6 +64,10 @@ impl Controller {
                         .register(id, decision.reply.broker_epoch, expires);
                 }
                 leading.append(decision.records, &mut self.outputs);
+                if leading.log_reports.is_awaiting() {
+                    // An election may have waited for the previous incarnation, and this one may never report.
+                    leading.work.sweep(Sweep::Leaderless);
+                }
                 decision.reply
             }
             Err(ApiError { code, .. }) => BrokerRegistrationResponseData {

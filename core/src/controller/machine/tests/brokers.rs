@@ -2,8 +2,16 @@ use super::*;
 use crate::controller::{
     Evidence,
     image::NO_LEADER,
+    log_report::{LogReport, tests::log},
     messages::{AlterPartitionRequestData, alter_partition_request as asked},
     records::NoOpV1,
+};
+use crate::protocol::{
+    balancing::tagged,
+    messages::{
+        AssignReplicasToDirsRequestData,
+        assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
+    },
 };
 
 /// Three brokers and topic "t" with so many partitions on all of them, led by broker 2.
@@ -395,4 +403,51 @@ fn stalled_sole_isr_member_is_fenced_once_a_former_member_is_back() {
     assert_eq!(quorum.partition(0).isr, [NodeId(3)]);
     assert!(!beat(&mut quorum, 2, (false, false)));
     assert!(beat(&mut quorum, 3, (true, false)));
+}
+
+#[test]
+fn election_stops_waiting_for_a_replica_that_registers_again() {
+    let (mut quorum, epochs) = three(1);
+    for (id, epoch) in (1..).map(NodeId).zip(epochs) {
+        quorum
+            .controller
+            .on_broker_failure(quorum.now, id, epoch, Evidence::Dead);
+        quorum.settle();
+    }
+    for id in 1..=3 {
+        assert_eq!(quorum.register(&registration_of(id, 20)).error_code, 0);
+    }
+    let epochs = [1, 2, 3].map(|id| quorum.join(id, 20));
+    let report = LogReport {
+        leader_epoch: quorum.partition(0).leader_epoch,
+        ..log(&[(0, 0)], 10)
+    };
+    let entry = PartitionData {
+        partition_index: 0,
+        _unknown_tagged_fields: tagged(report.encode()),
+    };
+    let topic_id = quorum.controller.committed().topic("t").unwrap().id();
+    let topic = TopicData::default()
+        .with_topic_id(wire_uuid(topic_id))
+        .with_partitions(vec![entry]);
+    let leading = quorum.controller.leading.as_mut().unwrap();
+    for (id, epoch) in (1..=2).zip(epochs) {
+        let request = AssignReplicasToDirsRequestData::default()
+            .with_broker_id(id)
+            .with_broker_epoch(epoch)
+            .with_directories(vec![
+                DirectoryData::default().with_topics(vec![topic.clone()]),
+            ]);
+        leading.log_reports.add(&leading.speculative, &request);
+    }
+    leading.work.sweep(Sweep::Leaderless);
+    quorum
+        .controller
+        .on_broker_failure(quorum.now, NodeId(3), epochs[2], Evidence::Reset);
+    quorum.settle();
+    quorum.commit();
+    assert_eq!(quorum.partition(0).leader, NO_LEADER);
+    assert_eq!(quorum.register(&registration_of(3, 21)).error_code, 0);
+    quorum.commit();
+    assert_eq!(quorum.partition(0).leader, NodeId(2));
 }
