@@ -17,7 +17,7 @@ fn from_marks(disk: &Disk, partition: &TopicPartition) -> Option<i64> {
     of_topic(disk, topic_of(disk, partition)?, partition.partition)
 }
 
-/// Returns the id of the topic that a partition's folder names.
+/// Returns the id of the topic that a partition's directory names.
 #[must_use]
 pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a str> {
     let metadata = disk.read_file(&format!("{partition}/partition.metadata"))?;
@@ -124,12 +124,12 @@ mod tests {
             checkpoint.as_bytes(),
         );
         assert_eq!(synced(&disk, &partition()), 12);
-        let folder = root.join("orders-3");
+        let directory = root.join("orders-3");
         disk.apply(&FileOp::CreateDir {
-            dir: folder.clone(),
+            dir: directory.clone(),
         })
         .unwrap();
-        let metadata = folder.join(partition_metadata::FILE_NAME);
+        let metadata = directory.join(partition_metadata::FILE_NAME);
         put(
             &mut disk,
             &metadata,
@@ -138,6 +138,14 @@ mod tests {
         let marks = root.join("synced-marks");
         put(&mut disk, &marks, &lines(topic_id, 30));
         assert_eq!(synced(&disk, &partition()), 30);
+        for (segment, is_short) in [(29, true), (30, false)] {
+            put(
+                &mut disk,
+                &directory.join(&format!("{segment:020}.log")),
+                b"",
+            );
+            assert_eq!(disk.short_logs().len(), usize::from(is_short));
+        }
         put(&mut disk, &marks, &lines(topic_id, 9));
         assert_eq!(synced(&disk, &partition()), 12);
         put(&mut disk, &marks, &lines(Uuid::from_random([6; 16]), 30));

@@ -22,7 +22,7 @@ impl QuorumSuperset {
     /// be committed without that replica, whether or not this run has one.
     fn check_withdrawal(
         &mut self,
-        ghost: &Ghost,
+        model: &Ghost,
         (node, place): (usize, Place),
         leader: &PartitionProbe,
         verdict: &mut Verdict<'_>,
@@ -35,10 +35,10 @@ impl QuorumSuperset {
         };
         let (_, replica) =
             before.filter(|(then, id)| *then == epochs && !leader.maximal_isr.contains(id))?;
-        let committed = ghost.isr_under(place, leader.leader_epoch)?;
+        let committed = model.isr_under(place, leader.leader_epoch)?;
         let is_open = committed.partition_epoch == leader.partition_epoch
-            && ghost.agreed_epoch(place) == Some(leader.leader_epoch);
-        if is_open || committed.members.contains(&ghost.node(replica)?) {
+            && model.agreed_epoch(place) == Some(leader.leader_epoch);
+        if is_open || committed.members.contains(&model.node(replica)?) {
             verdict.fail(
                 "a leader waits for a proposed replica while the controller has added it or still can",
                 format!(

@@ -24,6 +24,7 @@ use crate::{network::LinkId, plan::REQUEST_FAILURE, time::SimTime, trace::What};
 
 /// How many requests of one API a fault hits at most.
 const FAILURES_MAX: u8 = 3;
+const ERRORS: [ErrorCode; 2] = [ErrorCode::RequestTimedOut, ErrorCode::NotController];
 
 #[derive(Debug, Default)]
 pub(super) struct RequestFaults {
@@ -34,6 +35,13 @@ pub(super) struct RequestFaults {
 }
 
 impl RequestFaults {
+    /// Returns a response as its receiver gets it; `None` if the connection breaks first.
+    fn intercept_response(&mut self, link: LinkId, frame: Bytes) -> Option<Bytes> {
+        let id = frame.first_chunk().copied().map_or(-1, i32::from_be_bytes);
+        let doomed = self.doomed.remove(&(link, id));
+        doomed.unwrap_or(Some(frame))
+    }
+
     pub(super) fn heal(&mut self) {
         *self = Self::default();
     }
@@ -72,14 +80,10 @@ impl Cluster {
         *count += 1;
         self.tally.fault(REQUEST_FAILURE).effective += 1;
         let id = i32::from_be_bytes([c0, c1, c2, c3]);
-        let error = *self
-            .chance
-            .pick(&[ErrorCode::RequestTimedOut, ErrorCode::NotController]);
+        let error = *self.chance.pick(&ERRORS);
         let (fate, sent) = match (self.chance.below(6), error_response(api, &frame, error)) {
             (draw @ 0..=2, Some(body)) => {
-                let response = encode_response(i16::from_be_bytes([v0, v1]), id, body);
-                let response = response.expect("the sender knows this version");
-                let response = Some(response.slice(FRAME_PREFIX_BYTES..));
+                let response = Some(encoded(i16::from_be_bytes([v0, v1]), id, body));
                 self.request_faults.doomed.insert((link, id), response);
                 if draw == 0 {
                     ("gets an error after it took effect", Some(frame))
@@ -106,13 +110,6 @@ impl Cluster {
         sent
     }
 
-    /// Returns a response as its receiver gets it; `None` if the connection breaks first.
-    pub(super) fn intercept_response(&mut self, link: LinkId, frame: Bytes) -> Option<Bytes> {
-        let id = frame.first_chunk().copied().map_or(-1, i32::from_be_bytes);
-        let doomed = self.request_faults.doomed.remove(&(link, id));
-        doomed.unwrap_or(Some(frame))
-    }
-
     /// Closes a connection that a node has dialled. The node learns of it after its current step.
     pub(super) fn break_connection(&mut self, node: usize, connection: ConnectionId) {
         self.hang_up(node, connection);
@@ -127,11 +124,16 @@ impl Cluster {
 
     pub(super) fn deliver_response(&mut self, node: usize, link: LinkId, bytes: Bytes) {
         let connection = self.links_of_nodes[&link];
-        match self.intercept_response(link, bytes) {
+        match self.request_faults.intercept_response(link, bytes) {
             Some(bytes) => self.feed(node, Input::Frame { connection, bytes }),
             None => self.break_connection(node, connection),
         }
     }
+}
+
+fn encoded(version: i16, id: i32, body: ResponseBody) -> Bytes {
+    let frame = encode_response(version, id, body).expect("the sender knows this version");
+    frame.slice(FRAME_PREFIX_BYTES..)
 }
 
 /// The response of a node that lost its leadership, or timed out, before the request's records were committed.

@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use seedlog_core::storage::{FileId, FileOp, FilePath, LogDirId, StorageFault, WriteData};
+use seedlog_core::{
+    ids::{TopicName, TopicPartition},
+    storage::{FileId, FileOp, FilePath, LogDirId, StorageFault, WriteData},
+};
 
 use super::{DamageDone, Disk, InodeId, Survival, SyncScope, ledger::Ledger};
 use crate::{ghost::METADATA_FOLDER, plan::Glob, random::Stream};
@@ -123,6 +126,43 @@ impl Disk {
             at: 0,
         };
         segments.into_iter().map(done).collect()
+    }
+
+    /// Whether a power loss can bring back a flushed offset that the broker has lowered, as it does for a rebuilt replica.
+    pub(crate) fn has_unwritten_offsets(&self) -> bool {
+        let mut files = self
+            .unwritten
+            .iter()
+            .filter_map(|id| self.directory_and_name(*id));
+        files.any(|(_, name)| name == "synced-marks")
+    }
+
+    /// Returns the last segment of each log that ends below its flushed offset.
+    pub(crate) fn short_logs(&self) -> Vec<DamageDone> {
+        let short = |directory: &String| {
+            let (topic, index) = directory.rsplit_once('-')?;
+            let topic = crate::marks::topic_of(
+                self,
+                &TopicPartition {
+                    topic: TopicName::new(topic),
+                    partition: index.parse().ok()?,
+                },
+            )?;
+            let flushed = crate::marks::of_topic(self, topic, index.parse().ok()?)?;
+            let name = self
+                .names_in(directory)
+                .rfind(|file| Ledger::is_log(file))?;
+            let last = self.batches(*self.segments(directory).last()?).last();
+            let base = name.strip_suffix(".log")?.parse().ok()?;
+            (last.map_or(base, |batch| batch.last + 1) < flushed).then(|| DamageDone {
+                path: format!("{directory}/{name}"),
+                at: 0,
+            })
+        };
+        self.names_in("")
+            .filter(|name| is_partition(name))
+            .filter_map(short)
+            .collect()
     }
 
     fn directory_and_name(&self, id: InodeId) -> Option<(&str, &str)> {
