@@ -3,14 +3,19 @@
 use std::sync::Arc;
 
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
+    ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
     client::Resumption,
     crypto::{CryptoProvider, ring},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
     version::{TLS12, TLS13},
 };
 
-use super::{stores::Sources, stream::explain, verifier::BrokerVerifier};
+use super::{
+    stores::Sources,
+    stream::explain,
+    trust::Trust,
+    verifier::{BrokerVerifier, ClientVerifier},
+};
 
 pub(super) fn server(sources: &Sources) -> Result<ServerConfig, String> {
     let provider = provider(sources)?;
@@ -18,17 +23,10 @@ pub(super) fn server(sources: &Sources) -> Result<ServerConfig, String> {
         None | Some("none") => WebPkiClientVerifier::no_client_auth(),
         Some(mode) => {
             // The system's roots would admit any holder of a public certificate.
-            let roots = sources.roots()?.ok_or(
+            let trust = sources.trust()?.ok_or(
                 "ssl.client.auth needs ssl.truststore.location or ssl.truststore.certificates",
             )?;
-            let builder =
-                WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-            let builder = if mode == "requested" {
-                builder.allow_unauthenticated()
-            } else {
-                builder
-            };
-            builder.build().map_err(|error| error.to_string())?
+            Arc::new(ClientVerifier::new(trust, &provider, mode != "requested")?)
         }
     };
     let (chain, key) = sources.identity()?.ok_or(
@@ -59,7 +57,7 @@ pub(super) fn client(sources: &Sources) -> Result<ClientConfig, String> {
         _ => true,
     };
     let verifier = BrokerVerifier {
-        roots: sources.roots()?.unwrap_or_else(system_roots),
+        trust: sources.trust()?.unwrap_or_else(Trust::system),
         algorithms: provider.signature_verification_algorithms,
         checks_host,
     };
@@ -83,12 +81,6 @@ const NO_COMBINATION: &str =
 
 fn unusable_key_store(error: rustls::Error) -> String {
     format!("the key store is unusable: {}", explain(&error))
-}
-
-fn system_roots() -> RootCertStore {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    roots
 }
 
 fn lists(list: &str, name: &str) -> bool {

@@ -5,6 +5,7 @@ mod contexts;
 mod principal;
 mod stores;
 mod stream;
+mod trust;
 mod verifier;
 
 pub(crate) use self::{

@@ -4,10 +4,9 @@ use std::{collections::BTreeMap, fs::File, io::Read};
 
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, error::Error as Pkcs12Error};
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject},
-};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
+
+use super::trust::Trust;
 
 /// The settings that both sides of a connection read.
 pub(crate) const SETTINGS: [&str; 15] = [
@@ -116,7 +115,7 @@ impl Sources {
     }
 
     /// Returns the trusted certificates, if they are configured.
-    pub(super) fn roots(&self) -> Result<Option<RootCertStore>, String> {
+    pub(super) fn trust(&self) -> Result<Option<Trust>, String> {
         let trusted = match (
             self.open("truststore", Pkcs12ImportPolicy::Raw)?,
             self.get("ssl.truststore.certificates"),
@@ -132,16 +131,7 @@ impl Sources {
                 );
             }
         };
-        let mut roots = RootCertStore::empty();
-        for certificate in trusted {
-            roots
-                .add(certificate)
-                .map_err(|error| format!("the trust store has an unusable certificate: {error}"))?;
-        }
-        if roots.is_empty() {
-            return Err("the trust store has no certificate".to_owned());
-        }
-        Ok(Some(roots))
+        Trust::new(trusted).map(Some)
     }
 
     /// Like Java, does not trust the issuers in a private key's chain. A file of certificates alone is trusted whole.

@@ -139,6 +139,53 @@ fn a_client_certificate_is_verified_and_names_the_principal() {
 }
 
 #[test]
+fn a_trusted_certificate_vouches_for_others_only_if_it_is_a_ca() {
+    for is_ca in [None, Some(false), Some(true)] {
+        let files = Certificates::generate();
+        files.self_signed("own", is_ca).unwrap();
+        let mutual = format!("{}ssl.client.auth=required", files.trust_store("own"));
+        let (site, address) = site(&files, "SSL", &mutual);
+        let broker = site.start();
+        let list = |more: &str| files.run(address, &files.client("SSL", more), "topic list", "");
+        list(&files.key_store("own")).unwrap();
+        assert_rejected(list(&files.key_store("alice")), "fatal alert");
+        let signed = list(&files.key_store("own-admin"));
+        assert_eq!(signed.is_ok(), is_ca == Some(true), "{signed:?}");
+        broker.kill();
+
+        // The same holds for a client's trust in a broker.
+        site.configure(&format!(
+            "\nssl.client.auth=none\n{}",
+            files.key_store("own-admin")
+        ));
+        let _broker = site.start();
+        let signed = list(&files.trust_store("own"));
+        assert_eq!(signed.is_ok(), is_ca == Some(true), "{signed:?}");
+    }
+}
+
+#[test]
+fn a_listed_certificate_needs_no_ca_but_still_expires() {
+    let files = Certificates::generate();
+    let both = ["alice", "expired"].map(|name| fs::read_to_string(files.pem(name)).unwrap());
+    fs::write(files.pem("listed"), both.concat()).unwrap();
+    let mutual = format!("{}ssl.client.auth=required", files.trust_store("listed"));
+    let (site, address) = site(&files, "SSL", &mutual);
+    let _broker = site.start();
+    let list = |name| {
+        files.run(
+            address,
+            &files.client("SSL", &files.key_store(name)),
+            "topic list",
+            "",
+        )
+    };
+    list("alice").unwrap();
+    assert_rejected(list("expired"), "CertificateExpired");
+    assert_rejected(list("bob"), "fatal alert");
+}
+
+#[test]
 fn certificates_reload_and_the_client_verifies_them() {
     let files = Certificates::generate();
     let (site, address) = site(&files, "SSL", "");

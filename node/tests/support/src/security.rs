@@ -70,6 +70,38 @@ impl Certificates {
         Ok(())
     }
 
+    /// Writes the self-signed `name`, and `<name>-admin`, which `name` has signed for `CN=admin`.
+    ///
+    /// `is_ca` is the basic constraint of `name`; `None` leaves that extension out.
+    pub fn self_signed(
+        &self,
+        name: &str,
+        is_ca: Option<bool>,
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let named = |name: &str| {
+            let mut params = CertificateParams::new(["127.0.0.1".to_owned()])?;
+            params.distinguished_name = DistinguishedName::new();
+            params.distinguished_name.push(DnType::CommonName, name);
+            Ok::<_, rcgen::Error>(params)
+        };
+        let mut params = named(name)?;
+        params.is_ca = match is_ca {
+            None => IsCa::NoCa,
+            Some(false) => IsCa::ExplicitNoCa,
+            Some(true) => IsCa::Ca(BasicConstraints::Unconstrained),
+        };
+        let (own_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+        let own_pem = own_key.serialize_pem();
+        let issuer = CertifiedIssuer::self_signed(params, own_key)?;
+        fs::write(self.pem(name), own_pem + &issuer.pem())?;
+        let admin = named("admin")?.signed_by(&key, &issuer)?;
+        fs::write(
+            self.pem(&format!("{name}-admin")),
+            key.serialize_pem() + &admin.pem(),
+        )?;
+        Ok(())
+    }
+
     pub fn directory(&self) -> &Path {
         self.0.path()
     }

@@ -1,0 +1,124 @@
+//! What a trust store trusts. As in Java, each certificate vouches for itself, but only a CA vouches for others.
+//!
+//! rustls alone would take any of them for a CA, so that a trusted client could sign a certificate in any name.
+
+use rustls::{
+    CertificateError, DistinguishedName, Error, RootCertStore,
+    pki_types::{CertificateDer, UnixTime},
+};
+use x509_parser::{
+    certificate::X509Certificate, oid_registry::OID_X509_EXT_SUBJECT_ALT_NAME,
+    prelude::FromDer as _, x509::X509Version,
+};
+
+/// The side of a connection that presents a certificate.
+#[derive(Clone, Copy)]
+pub(super) enum Side {
+    Client,
+    Server,
+}
+
+#[derive(Debug)]
+pub(super) struct Trust {
+    authorities: RootCertStore,
+    peers: Vec<Identity>,
+    subjects: Vec<DistinguishedName>,
+}
+
+/// What stays the same when a certificate is renewed: its subject, its key and its alternative names.
+#[derive(Debug, PartialEq, Eq)]
+struct Identity([Vec<u8>; 3]);
+
+impl Identity {
+    fn of(certificate: &X509Certificate<'_>) -> Self {
+        let extensions = certificate.extensions().iter();
+        let names = extensions.filter(|it| it.oid == OID_X509_EXT_SUBJECT_ALT_NAME);
+        Self([
+            certificate.subject().as_raw().to_vec(),
+            certificate.public_key().raw.to_vec(),
+            names.flat_map(|it| it.value).copied().collect(),
+        ])
+    }
+}
+
+impl Trust {
+    pub(super) fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, String> {
+        const UNUSABLE: &str = "the trust store has an unusable certificate";
+        let (mut all, mut authorities, mut peers) =
+            (RootCertStore::empty(), RootCertStore::empty(), Vec::new());
+        for der in certificates {
+            let (_, parsed) =
+                X509Certificate::from_der(&der).map_err(|error| format!("{UNUSABLE}: {error}"))?;
+            all.add(der.clone())
+                .map_err(|error| format!("{UNUSABLE}: {error}"))?;
+            peers.push(Identity::of(&parsed));
+            if is_authority(&parsed) {
+                authorities.roots.extend(all.roots.last().cloned());
+            }
+        }
+        if peers.is_empty() {
+            return Err("the trust store has no certificate".to_owned());
+        }
+        Ok(Self {
+            authorities,
+            peers,
+            subjects: all.subjects(),
+        })
+    }
+
+    pub(super) fn system() -> Self {
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        Self {
+            authorities,
+            peers: Vec::new(),
+            subjects: Vec::new(),
+        }
+    }
+
+    pub(super) const fn authorities(&self) -> &RootCertStore {
+        &self.authorities
+    }
+
+    /// Clients choose their certificate by these names.
+    pub(super) fn subjects(&self) -> &[DistinguishedName] {
+        &self.subjects
+    }
+
+    /// Verifies a certificate that is itself in the trust store; returns `None` for any other.
+    pub(super) fn verify_listed(
+        &self,
+        der: &CertificateDer<'_>,
+        side: Side,
+        now: UnixTime,
+    ) -> Option<Result<(), Error>> {
+        let (_, certificate) = X509Certificate::from_der(der).ok()?;
+        if !self.peers.contains(&Identity::of(&certificate)) {
+            return None;
+        }
+        let (now, validity) = (now.as_secs().cast_signed(), certificate.validity());
+        let has_purpose = certificate.extended_key_usage().is_ok_and(|usage| {
+            usage.is_none_or(|usage| match side {
+                Side::Client => usage.value.any || usage.value.client_auth,
+                Side::Server => usage.value.any || usage.value.server_auth,
+            })
+        });
+        Some(if now > validity.not_after.timestamp() {
+            Err(CertificateError::Expired.into())
+        } else if now < validity.not_before.timestamp() {
+            Err(CertificateError::NotValidYet.into())
+        } else if !has_purpose {
+            Err(CertificateError::InvalidPurpose.into())
+        } else {
+            Ok(())
+        })
+    }
+}
+
+/// A certificate before version 3 has no extensions with which to say so.
+fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+    let may_sign = certificate
+        .key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|it| it.value.key_cert_sign()));
+    certificate.version() != X509Version::V3 || certificate.is_ca() && may_sign
+}
