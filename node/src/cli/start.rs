@@ -15,7 +15,9 @@ use crate::{
 
 pub(super) fn run(args: &StartArgs) -> ExitCode {
     let loaded = match &args.config {
-        Some(file) => NodeConfig::load(file, &args.overrides).map(without_environment),
+        Some(file) => NodeConfig::load(file, &args.overrides)
+            .and_then(NodeConfig::check_ignored_variables)
+            .map(without_environment),
         None => NodeConfig::from_environment(&args.overrides),
     };
     match loaded {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, env, path::Path};
 
 use seedlog_core::config::{OverrideMap, parse_properties};
 
-use super::{Problems, file::read_text, items};
+use super::{NodeConfig, Problems, SettingsError, file::read_text, items, misspelt};
 
 const PREFIX: &str = "KAFKA_";
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
@@ -28,7 +28,47 @@ fn variables() -> BTreeMap<String, String> {
             value.to_string_lossy().into_owned(),
         )
     });
-    all.filter(|(name, _)| name.starts_with(PREFIX)).collect()
+    let mut variables: BTreeMap<_, _> = all.filter(|(name, _)| name.starts_with(PREFIX)).collect();
+    // Kubernetes injects variables for each Service, such as KAFKA_SSL_PORT for one named kafka-ssl.
+    let services = variables
+        .keys()
+        .filter_map(|name| name.strip_suffix("SERVICE_HOST"));
+    let services: Vec<String> = services.map(str::to_owned).collect();
+    variables.retain(|name, _| {
+        let mut rests = services
+            .iter()
+            .filter_map(|service| name.strip_prefix(service));
+        !rests
+            .any(|rest| rest == "PORT" || rest.starts_with("PORT_") || rest.starts_with("SERVICE_"))
+    });
+    variables
+}
+
+fn setting_name(variable: &str) -> String {
+    let name = variable[PREFIX.len()..].to_lowercase().replace('_', ".");
+    name.replace("...", "-").replace("..", "_")
+}
+
+impl NodeConfig {
+    /// Rejects variables that ask for security in a setting which the file leaves out, since a file replaces the environment.
+    pub(crate) fn check_ignored_variables(self) -> Result<Self, SettingsError> {
+        let mut problems = Problems::default();
+        for (variable, value) in variables() {
+            let name = setting_name(&variable);
+            if !self
+                .properties
+                .contains_key(name.trim_start_matches("cfg."))
+                && misspelt::wants_security(&name, &value, &self.properties)
+            {
+                problems.add(format!("{variable} asks for security, but --config makes the node ignore it; move it to the file or unset it"));
+            }
+        }
+        if problems.lines().is_empty() {
+            Ok(self)
+        } else {
+            Err(SettingsError::Refused(problems))
+        }
+    }
 }
 
 /// Names the variables, if any, for a command that does not read them.
@@ -63,11 +103,13 @@ pub(super) fn read(problems: &mut Problems, notes: &mut Vec<String>) -> Override
                 )),
             }
         } else {
-            let name = variable[PREFIX.len()..].to_lowercase().replace('_', ".");
-            settings.insert(name.replace("...", "-").replace("..", "_"), unescape(value));
+            settings.insert(setting_name(&variable), unescape(value));
         }
     }
     settings.append(&mut secrets);
+    if misspelt::find(&settings).any(|name| name.starts_with("cfg.")) {
+        problems.add("KAFKA_CFG_* variables ask for security, but are not read; remove CFG_ from their names");
+    }
     settings.retain(|name, value| {
         !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
     });

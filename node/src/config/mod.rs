@@ -27,6 +27,7 @@ mod environment;
 mod file;
 mod http;
 mod listeners;
+mod misspelt;
 mod providers;
 mod quorum;
 mod security;
@@ -129,6 +130,9 @@ impl NodeConfig {
     ) -> Result<Self, SettingsError> {
         let mut problems = Problems::default();
         let mut settings: OverrideMap = settings.into_iter().collect();
+        for name in misspelt::find(&settings) {
+            problems.add(format!("{name}: unknown security setting; correct or remove it. Names are in lower case, with dots and no prefix"));
+        }
         unsupported::take_classes(&mut settings, &mut problems);
         let settings = match StaticConfig::new(settings) {
             Ok(settings) => settings,

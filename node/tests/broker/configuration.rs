@@ -152,6 +152,69 @@ fn variables_configure_a_node_unless_it_has_a_file() {
 }
 
 #[test]
+fn no_spelling_of_a_security_setting_gives_an_open_node() {
+    const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let dir = Dir::new("log.dirs=data\nLISTENER.SECURITY.PROTOCOL.MAP=PLAINTEXT:SASL_PLAINTEXT");
+    let log = dir.start("start --config conf", &[]).unwrap_err();
+    assert!(
+        log.contains("LISTENER.SECURITY.PROTOCOL.MAP: unknown security"),
+        "{log}"
+    );
+
+    let dir = Dir::new("log.dirs=data");
+    for (line, variable, value, cause) in [
+        (
+            "start",
+            "KAFKA_CFG_AUTHORIZER_CLASS_NAME",
+            AUTHORIZER,
+            "remove CFG_",
+        ),
+        (
+            "start",
+            "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP",
+            "PLAINTEXT:SASL_SSL",
+            "remove CFG_",
+        ),
+        (
+            "start",
+            "KAFKA_AUTHORIZER_CLASSNAME",
+            AUTHORIZER,
+            "unknown security",
+        ),
+        (
+            "start --config conf",
+            "KAFKA_AUTHORIZER_CLASS_NAME",
+            AUTHORIZER,
+            "move it to the file",
+        ),
+    ] {
+        let variables = [
+            ("KAFKA_LISTENERS", LOOPBACK),
+            ("KAFKA_LOG_DIRS", "data"),
+            (variable, value),
+        ];
+        let log = dir.start(line, &variables).unwrap_err();
+        assert!(log.contains(cause), "{variable}: {log}");
+    }
+}
+
+#[test]
+fn service_links_of_kubernetes_are_no_settings() {
+    let dir = Dir::new("");
+    let variables = [
+        ("KAFKA_LISTENERS", "SASL_PLAINTEXT://127.0.0.1:0"),
+        ("KAFKA_SASL_ENABLED_MECHANISMS", "SCRAM-SHA-512"),
+        ("KAFKA_LOG_DIRS", "data"),
+        ("KAFKA_SSL_SERVICE_HOST", "127.0.0.1"),
+        ("KAFKA_SSL_SERVICE_PORT", "9093"),
+        ("KAFKA_SSL_PORT", "tcp://127.0.0.1:9093"),
+        ("KAFKA_SSL_PORT_9093_TCP_PROTO", "tcp"),
+    ];
+    let _node = dir.start("start", &variables).unwrap();
+    assert!(!dir.read("log").contains("ssl."));
+}
+
+#[test]
 fn providers_resolve_placeholders_or_stop_the_start() {
     let dir = Dir::new(&format!(
         "{PROVIDERS}\nlog.dirs=${{e:DATA}}\nbroker.rack=${{f:more:zone}}-${{d:.:row}}"
