@@ -3,12 +3,13 @@
 //! The loop still performs each operation afterwards. It finds the entry in the kernel's cache, or gets the error itself.
 
 use std::{
-    fs::{self, File},
     io,
     path::PathBuf,
     sync::mpsc::{Receiver, Sender, channel},
     thread::{self, JoinHandle},
 };
+
+use super::private;
 
 use seedlog_core::storage::FileOp;
 use tokio::sync::mpsc::UnboundedSender;
@@ -53,8 +54,11 @@ impl Creator {
         let work = move || {
             for entry in queue {
                 let _ = match entry {
-                    Entry::Directory(path) => fs::create_dir(path),
-                    Entry::File(path) => File::create_new(path).map(drop),
+                    Entry::Directory(path) => private::create_dir(&path),
+                    Entry::File(path) => private::file_options(&path)
+                        .create_new(true)
+                        .open(&path)
+                        .map(drop),
                 };
                 if receipt.send(()).is_err() || done.send(Done::Created).is_err() {
                     return;

@@ -47,7 +47,7 @@ impl Files {
         let place = self.table.locate(dir)?;
         // Even a mkdir that fails waits for the parent's lock, which the creator thread may hold.
         if !place.is_dir() {
-            fs::create_dir(&place)?;
+            super::private::create_dir(&place)?;
             self.just_created = Some(dir.clone());
         }
         Ok(())

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File, OpenOptions},
+    fs::{self, File},
     io,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
@@ -102,7 +102,7 @@ impl DirLock {
             Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
             _ => PathBuf::from("."),
         }));
-        fs::create_dir_all(dir).map_err(|cause| LogDirError::Create {
+        super::private::create_dir_all(dir).map_err(|cause| LogDirError::Create {
             dir: dir.to_owned(),
             cause,
         })?;
@@ -117,10 +117,7 @@ impl DirLock {
         let claim = Claim::take(dir).map_err(failed)?.ok_or_else(in_use)?;
         let path = dir.join(LOCK_FILE);
         let is_new = !path.exists();
-        let file = OpenOptions::new()
-            .create(true)
-            .truncate(false)
-            .write(true)
+        let file = super::private::file_options(&path)
             .open(&path)
             .map_err(failed)?;
         // The kind of lock that Kafka takes.

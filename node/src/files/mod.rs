@@ -31,6 +31,7 @@ mod lock;
 mod order;
 mod pending;
 mod places;
+pub(crate) mod private;
 mod queue;
 mod range;
 mod reading;

@@ -297,14 +297,13 @@ impl Table {
 
     fn open_file(&mut self, path: &FilePath, create: bool) -> io::Result<Arc<OpenFile>> {
         let place = self.locate(path)?;
-        let file = self.with_descriptor(|| {
+        let mut options = if create {
+            super::private::file_options(&place)
+        } else {
             File::options()
-                .read(true)
-                .write(true)
-                .create(create)
-                .truncate(false)
-                .open(&place)
-        })?;
+        };
+        options.read(true).write(true);
+        let file = self.with_descriptor(|| options.open(&place))?;
         Ok(OpenFile::new(file, &self.open))
     }
 

@@ -24,6 +24,7 @@ use seedlog_core::{
 use self::scan::Scan;
 use super::output::{complain, print};
 use crate::files::DirLock;
+use crate::files::private;
 
 mod node;
 mod scan;
@@ -214,7 +215,7 @@ fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBu
         .find(|path| !path.exists())
         .expect("a directory has finitely many entries");
     let save = || {
-        fs::create_dir(&backup)?;
+        private::create_dir(&backup)?;
         for entry in fs::read_dir(root.join(name.to_string()))? {
             let entry = entry?;
             let (file, from) = (entry.file_name(), entry.path());
@@ -235,7 +236,9 @@ fn back_up(root: &Path, name: &TopicPartition, first: &str) -> io::Result<PathBu
 fn replace(root: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let (path, temporary) = (root.join(name), root.join(format!("{name}.tmp")));
     let write = || {
-        let mut file = File::create(&temporary)?;
+        let mut file = private::file_options(&temporary)
+            .truncate(true)
+            .open(&temporary)?;
         // The broker must still be able to write the file if root runs this command.
         let owner = fs::metadata(root.join(files::META_PROPERTIES))?;
         if file.metadata()?.uid() != owner.uid() {
