@@ -2,7 +2,9 @@
 
 use super::{Broker, Output, Stage};
 use crate::{
-    config::{ConfigKey, Layers, OverrideMap, SecurityName, broker_key, topic_key},
+    config::{
+        ConfigKey, ConnectionLimits, Layers, OverrideMap, SecurityName, broker_key, topic_key,
+    },
     controller::{
         Capability,
         decide::{is_internal_topic, security_configs::SecuredListeners},
@@ -76,19 +78,34 @@ impl Broker {
         }
     }
 
-    /// Tells the driver how many connections there may be, where that has changed.
+    /// Emits the connection limits if they have changed.
     fn limit_connections(&mut self) {
         let Some(cluster) = self.cluster.as_deref() else {
             return;
         };
-        let settings = &cluster.settings;
-        let limits = (settings.max_connections, settings.max_connections_per_ip);
-        if self.connection_limits.replace(limits) != Some(limits) {
-            let [all, per_address] =
-                [limits.0, limits.1].map(|limit| usize::try_from(limit).unwrap_or(usize::MAX));
+        let none = OverrideMap::new();
+        let fixed = Layers::new(&self.fixed, &none, &none);
+        let enable = fixed.broker_value("seedlog.dynamic.connection.limits.enable");
+        // The layers can contradict each other on one broker, and older releases stored any value. Then nothing changes.
+        let dynamic = ConnectionLimits::resolve(&cluster.layers()).ok();
+        let limits = dynamic
+            .filter(|_| enable.text.as_deref() == Some("true"))
+            .or_else(|| self.connection_limits.clone())
+            .or_else(|| ConnectionLimits::resolve(&fixed).ok());
+        if let Some(limits) = limits.filter(|it| self.connection_limits.as_ref() != Some(it)) {
+            let (all, per_address) = (limits.all, limits.per_address);
             self.outputs
                 .push_back(Output::LimitConnections { all, per_address });
+            self.connection_limits = Some(limits);
         }
+    }
+
+    /// Returns the hosts of `max.connections.per.ip.overrides` with their limits. [`Output::LimitConnections`] follows a change.
+    #[must_use]
+    pub fn connection_overrides(&self) -> &[(String, usize)] {
+        self.connection_limits
+            .as_ref()
+            .map_or(&[], |it| &it.overrides)
     }
 
     /// Resolves the broker's settings from the committed metadata.

@@ -81,8 +81,8 @@ pub struct Broker {
     coordinators: Coordinators,
     /// Whether consumers are sent to replicas near them.
     reads_near: bool,
-    /// What the driver was last told of `max.connections` and `max.connections.per.ip`.
-    connection_limits: Option<(i32, i32)>,
+    /// The limits that the driver has.
+    connection_limits: Option<crate::config::ConnectionLimits>,
     /// The topic whose configs changed last, and those of them that do nothing.
     idle_configs: (String, Vec<&'static str>),
 }

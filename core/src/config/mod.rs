@@ -11,6 +11,7 @@
 mod broker_keys;
 mod broker_settings;
 mod check;
+mod connection_limits;
 pub(crate) mod group_keys;
 mod key;
 mod kind;
@@ -42,6 +43,7 @@ pub use self::{
     topic_keys::{DURABLE_FLUSH_MESSAGES, KAFKA_FLUSH_MESSAGES},
 };
 pub(crate) use self::{
+    connection_limits::ConnectionLimits,
     rules::is_dynamic_store_setting,
     security::{SecurityName, redact},
 };

@@ -2,6 +2,7 @@
 
 use super::{
     broker_keys::broker_key,
+    connection_limits::ConnectionLimits,
     key::{UpdateMode, topic_key, topic_keys},
     kind::ConfigError,
     layers::{Layers, OverrideMap},
@@ -172,6 +173,7 @@ pub fn validate_dynamic_broker_configs(
         layers.with_cluster_default(proposed)
     };
     validate_broker_values(&|name| after.broker_number(name))?;
+    ConnectionLimits::resolve(&after)?;
     validate_steps(layers, &after)
 }
 

@@ -4,9 +4,10 @@ use std::fmt;
 
 use super::{
     broker_keys::{broker_key, broker_keys},
+    connection_limits::ConnectionLimits,
     key::topic_key,
     kind::{ConfigError, trim},
-    layers::OverrideMap,
+    layers::{Layers, OverrideMap},
     rules::validate_broker_values,
     security::{SecurityName, redacted},
     synonyms::{broker_config_group, topic_synonyms},
@@ -177,7 +178,10 @@ impl StaticConfig {
             return Err(errors);
         }
         let findings = findings(&values);
-        Ok(Self { values, findings })
+        let (config, none) = (Self { values, findings }, OverrideMap::new());
+        ConnectionLimits::resolve(&Layers::new(&config, &none, &none))
+            .map_err(|error| vec![error])?;
+        Ok(config)
     }
 
     /// Returns the text of `name`, if it was set.

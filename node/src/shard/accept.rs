@@ -53,7 +53,7 @@ fn admit<M: Machine + 'static>(
         tracing::debug!(%error, %peer, "connection closed during accept");
         return;
     }
-    *shard.borrow_mut().addresses.entry(peer.ip()).or_default() += 1;
+    shard.borrow_mut().addresses.add(peer.ip());
     let acceptor = shard.borrow().security.acceptor(listener);
     let Some(acceptor) = acceptor else {
         return serve(shard, stream, peer, listener, None);
@@ -118,13 +118,16 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    pub(super) fn release_address(&mut self, peer: SocketAddr) {
-        if let Some(held) = self.addresses.get_mut(&peer.ip()) {
-            *held -= 1;
-            if *held == 0 {
-                self.addresses.remove(&peer.ip());
-            }
+    pub(super) fn set_limits(&mut self, all: usize, per_address: usize) {
+        self.limits.connections_max = all.min(self.connections_room);
+        self.limits.connections_per_address_max = per_address;
+        if let Some(broker) = self.machine.as_broker() {
+            self.addresses.set_overrides(broker.connection_overrides());
         }
+    }
+
+    pub(super) fn release_address(&mut self, peer: SocketAddr) {
+        self.addresses.remove(peer.ip());
     }
 
     fn refuse(&mut self, peer: SocketAddr) {
@@ -138,8 +141,8 @@ impl<M: Machine> Shard<M> {
         if self.limits.listeners_of_controllers.contains(&listener) {
             return true;
         }
-        let held = self.addresses.get(&peer.ip()).copied().unwrap_or_default();
-        held < self.limits.connections_per_address_max
+        self.addresses
+            .has_room(peer.ip(), self.limits.connections_per_address_max)
     }
 }
 

@@ -28,6 +28,7 @@ use crate::{
 };
 
 mod accept;
+mod addresses;
 mod buffers;
 mod connection;
 mod dial;
@@ -167,7 +168,7 @@ pub fn serve<M: Machine + 'static>(
         },
         connections_room,
         connections: HashMap::new(),
-        addresses: HashMap::new(),
+        addresses: addresses::Addresses::default(),
         security,
         handshakes: 0,
         tls_failures: Throttle::default(),
@@ -214,8 +215,7 @@ struct Shard<M> {
     /// How many connections there are descriptors for.
     connections_room: usize,
     connections: HashMap<ConnectionId, Connection>,
-    /// Connections held per address.
-    addresses: HashMap<std::net::IpAddr, usize>,
+    addresses: addresses::Addresses,
     security: NodeSecurity,
     /// Accepted sockets that are still in their TLS handshake.
     handshakes: usize,
@@ -373,10 +373,7 @@ impl<M: Machine> Shard<M> {
                         self.wake(id);
                     }
                 }
-                Output::LimitConnections { all, per_address } => {
-                    self.limits.connections_max = all.min(self.connections_room);
-                    self.limits.connections_per_address_max = per_address;
-                }
+                Output::LimitConnections { all, per_address } => self.set_limits(all, per_address),
                 Output::Event(event) => self.on_event(&event),
                 Output::Stopped => {
                     self.stopped = true;

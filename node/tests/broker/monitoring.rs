@@ -222,7 +222,7 @@ fn flush_intervals_cause_fsyncs() {
 fn settings_without_effect_are_named_and_their_values_are_not_logged() {
     let mut node = Node::start("compression.lz4.level=3\nlog.retention.bytes=100000");
     let ignored = [
-        ("max.connections.per.ip.overrides", "127.0.0.1:5"),
+        ("log.preallocate", "true"),
         ("max.connection.creation.rate", "5"),
         ("compression.lz4.level", "5"),
         ("my.password", "hunter2"),

@@ -7,7 +7,7 @@ use crate::config::{
         UpdateMode::{ClusterWide, PerBroker, ReadOnly},
         key, known,
     },
-    kind::ConfigType::{Int, List, Long, String},
+    kind::ConfigType::{Boolean, Int, List, Long, String},
 };
 
 /// Sorted by name.
@@ -27,7 +27,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     known("max.connection.creation.rate", Int, Some("2147483647"), AtLeast(0), ClusterWide),
     key("max.connections", Int, Some("2147483647"), AtLeast(0), ClusterWide, "The most connections this broker accepts."),
     key("max.connections.per.ip", Int, Some("2147483647"), AtLeast(0), ClusterWide, "The most connections accepted from one address."),
-    known("max.connections.per.ip.overrides", String, Some(""), Any, ClusterWide),
+    key("max.connections.per.ip.overrides", String, Some(""), Any, ClusterWide, "Other limits for some hosts, as HOST:COUNT separated by commas."),
     key("max.incremental.fetch.session.cache.slots", Int, Some("1000"), AtLeast(0), ReadOnly, "The most incremental fetch sessions kept."),
     key("max.request.partition.size.limit", Int, Some("2000"), AtLeast(1), ReadOnly, "The maximum number of partitions in a DescribeTopicPartitions response."),
     known("num.io.threads", Int, Some("8"), AtLeast(1), ClusterWide),
@@ -35,6 +35,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("queued.max.request.bytes", Long, Some("-1"), Any, ReadOnly, "Bytes of partly received requests and pending Produce requests before reading stops; -1 for half of seedlog.memory.budget.bytes."),
     key("queued.max.requests", Int, Some("500"), AtLeast(1), ReadOnly, "Requests held at once before reading stops.").without_effect(),
     key("request.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long this node waits for a peer's response.").without_effect(),
+    key("seedlog.dynamic.connection.limits.enable", Boolean, Some("true"), Any, ReadOnly, "Whether dynamic values of max.connections* apply; false undoes a lockout.").internal(),
     key("seedlog.http.listener", String, None, Any, ReadOnly, "HOST:PORT of the HTTP listener for metrics, health checks and the status page.").internal(),
     key("seedlog.memory.budget.bytes", Long, Some("268435456"), AtLeast(1_048_576), ReadOnly, "Memory for requests, responses, disk reads and tail caches, over all connections and partitions.").internal(),
     known("socket.connection.setup.timeout.max.ms", Long, Some("30000"), Any, ReadOnly),

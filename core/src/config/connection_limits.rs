@@ -1,0 +1,68 @@
+//! The limits on client connections.
+
+use super::{ConfigError, Layers};
+
+const OVERRIDES: &str = "max.connections.per.ip.overrides";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ConnectionLimits {
+    pub(crate) all: usize,
+    pub(crate) per_address: usize,
+    /// Host names and addresses with a limit of their own.
+    pub(crate) overrides: Vec<(String, usize)>,
+}
+
+impl ConnectionLimits {
+    pub(crate) fn resolve(layers: &Layers<'_>) -> Result<Self, ConfigError> {
+        let count = |name| {
+            let number = layers.broker_number(name);
+            number.map_or(usize::MAX, |it| usize::try_from(it).unwrap_or(usize::MAX))
+        };
+        let text = layers.broker_value(OVERRIDES).text.unwrap_or_default();
+        let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
+        let overrides = items.map(|item| {
+            parse_override(item).ok_or_else(|| {
+                ConfigError::value(OVERRIDES, item, "an entry has the form HOST:COUNT")
+            })
+        });
+        let limits = Self {
+            all: count("max.connections"),
+            per_address: count("max.connections.per.ip"),
+            overrides: overrides.collect::<Result<_, _>>()?,
+        };
+        if limits.per_address == 0 && limits.overrides.is_empty() {
+            return Err(ConfigError::new(format!(
+                "requirement failed: max.connections.per.ip can be set to zero only if {OVERRIDES} property is set."
+            )));
+        }
+        Ok(limits)
+    }
+}
+
+fn parse_override(item: &str) -> Option<(String, usize)> {
+    let (host, count) = item.rsplit_once(':')?;
+    let host = host.trim().trim_start_matches('[').trim_end_matches(']');
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-%._:".contains(it);
+    let count: i32 = count.trim().parse().ok()?;
+    (!host.is_empty() && host.chars().all(is_allowed))
+        .then(|| (host.to_owned(), usize::try_from(count).unwrap_or(0)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn override_is_a_host_and_a_count() {
+        for (item, host, count) in [
+            ("a.b : 5", "a.b", 5),
+            ("::1:0", "::1", 0),
+            ("[::1]:2", "::1", 2),
+        ] {
+            assert_eq!(parse_override(item), Some((host.to_owned(), count)));
+        }
+        for item in ["host", ":5", "a#b:5", "host:many", "host:"] {
+            assert_eq!(parse_override(item), None, "{item}");
+        }
+    }
+}
