@@ -135,7 +135,12 @@ impl Recovery {
             if at == 8 && self.planted.has(Planted::B102) {
                 return Err(Failure::Corrupt(path(), 0));
             }
-            if size == 0 && listed.get(at + 1).is_some_and(|it| it.base <= self.flushed) {
+            let needed = self.hint.log_start.saturating_add(1)..=self.flushed;
+            if size == 0
+                && listed
+                    .get(at + 1)
+                    .is_some_and(|it| needed.contains(&it.base))
+            {
                 return Err(Failure::Missing(path(), 0));
             }
             w.segments.push(Segment {
