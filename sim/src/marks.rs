@@ -144,7 +144,8 @@ mod tests {
                 &directory.join(&format!("{segment:020}.log")),
                 b"",
             );
-            assert_eq!(disk.short_logs().len(), usize::from(is_short));
+            let logs = [(partition(), topic_id.to_string())];
+            assert_eq!(disk.short_logs(&logs).len(), usize::from(is_short));
         }
         put(&mut disk, &marks, &lines(topic_id, 9));
         assert_eq!(synced(&disk, &partition()), 12);

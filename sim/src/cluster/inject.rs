@@ -265,12 +265,10 @@ impl Cluster {
         self.end_operations(node);
         let before = self.log_view(node);
         let device = &mut self.hosts[node].device;
-        let has_stale_offsets = device.disk.has_unwritten_offsets();
+        let logs = device.disk.with_unwritten_offsets();
         let mut unwritten = device.disk.take_unwritten();
         let loss = device.lose_power(now, survival);
-        if has_stale_offsets {
-            unwritten.extend(device.disk.short_logs());
-        }
+        unwritten.extend(device.disk.short_logs(&logs));
         self.lose_process(node, true);
         for (kind, lost) in [(UNSYNCED_LOSS, loss.files), (ENTRY_LOST, loss.entries)] {
             if lost > 0 {

@@ -128,41 +128,45 @@ impl Disk {
         segments.into_iter().map(done).collect()
     }
 
-    /// Whether a power loss can bring back a flushed offset that the broker has lowered, as it does for a rebuilt replica.
-    pub(crate) fn has_unwritten_offsets(&self) -> bool {
+    /// Call before a power loss. If it can bring back a flushed offset that the broker has lowered, as it does for a rebuilt
+    /// replica, returns all partitions with their topic ids, which the loss may take too.
+    pub(crate) fn with_unwritten_offsets(&self) -> Vec<(TopicPartition, String)> {
         let mut files = self
             .unwritten
             .iter()
             .filter_map(|id| self.directory_and_name(*id));
-        files.any(|(_, name)| name == "synced-marks")
+        let is_unwritten = files.any(|(_, name)| name == "synced-marks");
+        let identify = |directory: &String| {
+            let (topic, index) = directory.rsplit_once('-')?;
+            let partition = TopicPartition {
+                topic: TopicName::new(topic),
+                partition: index.parse().ok()?,
+            };
+            let topic_id = crate::marks::topic_of(self, &partition)?.to_owned();
+            Some((partition, topic_id))
+        };
+        let directories = self
+            .names_in("")
+            .filter(|name| is_unwritten && is_partition(name));
+        directories.filter_map(identify).collect()
     }
 
-    /// Returns the last segment of each log that ends below its flushed offset.
-    pub(crate) fn short_logs(&self) -> Vec<DamageDone> {
-        let short = |directory: &String| {
-            let (topic, index) = directory.rsplit_once('-')?;
-            let topic = crate::marks::topic_of(
-                self,
-                &TopicPartition {
-                    topic: TopicName::new(topic),
-                    partition: index.parse().ok()?,
-                },
-            )?;
-            let flushed = crate::marks::of_topic(self, topic, index.parse().ok()?)?;
+    /// Returns the last segment of each of these logs that ends below its flushed offset.
+    pub(crate) fn short_logs(&self, logs: &[(TopicPartition, String)]) -> Vec<DamageDone> {
+        let short = |(partition, topic_id): &(TopicPartition, String)| {
+            let flushed = crate::marks::of_topic(self, topic_id, partition.partition)?;
+            let directory = partition.to_string();
             let name = self
-                .names_in(directory)
+                .names_in(&directory)
                 .rfind(|file| Ledger::is_log(file))?;
-            let last = self.batches(*self.segments(directory).last()?).last();
+            let last = self.batches(*self.segments(&directory).last()?).last();
             let base = name.strip_suffix(".log")?.parse().ok()?;
             (last.map_or(base, |batch| batch.last + 1) < flushed).then(|| DamageDone {
                 path: format!("{directory}/{name}"),
                 at: 0,
             })
         };
-        self.names_in("")
-            .filter(|name| is_partition(name))
-            .filter_map(short)
-            .collect()
+        logs.iter().filter_map(short).collect()
     }
 
     fn directory_and_name(&self, id: InodeId) -> Option<(&str, &str)> {
