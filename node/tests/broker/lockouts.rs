@@ -4,14 +4,17 @@ use seedlog_core::protocol::messages::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,
 };
 use seedlog_test_support::{
-    application::wait_until, broker::Site, paths::temp_dir, raw::Connection,
+    application::wait_until,
+    broker::{Process, Site},
+    paths::temp_dir,
+    raw::Connection,
 };
 
 const PER_IP: &str = "max.connections.per.ip";
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-fn admits(site: &Site) -> bool {
-    Connection::open(site.address()).is_ok_and(|mut client| client.brokers().is_ok())
+fn admits(broker: &Process) -> bool {
+    Connection::open(broker.address()).is_ok_and(|mut client| client.brokers().is_ok())
 }
 
 #[test]
@@ -21,8 +24,8 @@ fn overrides_decide_for_their_hosts() {
         dir.path(),
         &format!("{PER_IP}=0\n{OVERRIDES}=127.0.0.1:9\n"),
     );
-    let _broker = site.start();
-    let mut admin = Connection::to(site.address());
+    let broker = site.start();
+    let mut admin = Connection::to(broker.address());
     for (overrides, is_admitted) in [
         ("127.0.0.2:9", false),
         ("127.0.0.2:0, localhost:9", true),
@@ -30,7 +33,7 @@ fn overrides_decide_for_their_hosts() {
         ("127.0.0.1:9", true),
     ] {
         admin.configure_brokers(OVERRIDES, overrides);
-        wait_until(overrides, || admits(&site) == is_admitted);
+        wait_until(overrides, || admits(&broker) == is_admitted);
     }
 }
 
@@ -47,9 +50,9 @@ fn zero_without_overrides_and_a_malformed_override_are_rejected() {
             .with_resource_type(4)
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequestData::default().with_resources(vec![resource]);
-        let response = Connection::to(site.address()).call(1, &request).unwrap();
+        let response = Connection::to(broker.address()).call(1, &request).unwrap();
         assert_eq!(response.responses[0].error_code, 42);
-        assert!(admits(&site));
+        assert!(admits(&broker));
         broker.kill();
 
         site.configure(&format!("{name}={value}\n"));
@@ -63,12 +66,12 @@ fn a_static_setting_undoes_a_dynamic_lockout() {
     let dir = temp_dir();
     let site = Site::standalone(dir.path(), "");
     let broker = site.start();
-    let mut admin = Connection::to(site.address());
+    let mut admin = Connection::to(broker.address());
     admin.configure_brokers(OVERRIDES, "127.0.0.1:0");
-    wait_until("the lockout", || !admits(&site));
+    wait_until("the lockout", || !admits(&broker));
     admin.configure_brokers("max.connections", "0");
     broker.kill();
     site.configure("seedlog.dynamic.connection.limits.enable=false\n");
-    let _broker = site.start();
-    assert!(admits(&site));
+    let broker = site.start();
+    assert!(admits(&broker));
 }

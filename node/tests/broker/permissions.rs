@@ -28,8 +28,9 @@ fn new_files_are_private_unless_the_log_directory_is_shared_with_a_group() {
         let dir = temp_dir();
         let site = Site::standalone(dir.path(), "");
         if mode == 0o750 {
-            fs::create_dir_all(site.log_dir()).unwrap();
             fs::set_permissions(site.log_dir(), Permissions::from_mode(0o2750)).unwrap();
+        } else {
+            fs::remove_dir(site.log_dir()).unwrap();
         }
         let broker = site.start_under(&["sh", "-c", "umask 022; \"$@\"; exit $?", "sh"]);
         let mut client = Connection::to(broker.address());
