@@ -146,10 +146,9 @@ impl RecoveryOracle {
         };
         let by_power = *by_power;
         // What opens again later was changed since.
-        let Some(left) = logs.remove(&place) else {
+        let Some(left) = &logs.remove(&place) else {
             return;
         };
-        let left = left.as_slice();
         let name = ghost.places().partition(place);
         // Past bytes that went bad, what was never synced is beyond every promise.
         let only_synced = by_power || is_corrupt;
