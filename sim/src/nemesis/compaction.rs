@@ -8,6 +8,11 @@ use crate::{
     scenario::Scenario,
 };
 
+pub(super) fn is_compacted(scenario: &Scenario) -> bool {
+    let mut audits = scenario.plan.audits();
+    audits.any(|(audit, _)| matches!(audit, Audit::Compaction | Audit::CoordinatorCompaction))
+}
+
 pub(super) fn with_compaction(mut scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("compaction");
     if stream.one_in(2) {

@@ -1,6 +1,6 @@
 //! Restores, lying fsyncs, nodes that never return and lost majorities in a swarm.
 
-use super::cluster::survival;
+use super::{cluster::survival, compaction::is_compacted};
 use crate::{
     plan::{Audit, Fault, Glob, PlannedDiskFault, Trigger},
     random::{Stream, Streams},
@@ -31,6 +31,7 @@ pub fn with_disasters(mut scenario: Scenario, seed: u64) -> Scenario {
         0 | 1 if keeps_voters => with_restore(scenario, node, None, stream),
         2 => with_restore(scenario, node, Some("*"), stream),
         3 => with_lying_fsync(scenario, node, stream),
+        4..=6 if is_compacted(&scenario) => with_early_restore(scenario, node, stream),
         _ => scenario,
     };
     if keeps_voters && stream.one_in(6) {
@@ -86,6 +87,20 @@ fn with_restore(
             down_ms,
         },
     )
+}
+
+/// The compacted topic is deleted when its audit ends, which is before most other restores.
+fn with_early_restore(scenario: Scenario, node: usize, stream: &mut Stream) -> Scenario {
+    let taken = stream.within(3_000..=12_000);
+    let at = taken + stream.within(2_000..=20_000);
+    let restore = Fault::Restore {
+        node,
+        directory: Some(Glob::new("audit-*-compacted-0")),
+        down_ms: stream.magnitude(1..=3_000),
+    };
+    scenario
+        .fault_at(taken, Fault::Snapshot { node })
+        .fault_at(at, restore)
 }
 
 /// A lie shows only in a power loss, of this node or of all.

@@ -1,13 +1,14 @@
 //! Missing and corrupt segments in a swarm, and the scrub that finds them.
 
+use super::compaction::is_compacted;
 use crate::{
     disk::Damage,
-    plan::{Audit, Fault, Glob},
+    plan::{Fault, Glob},
     random::{Stream, Streams},
     scenario::Scenario,
 };
 
-/// The segments of the topics that [`Audit::Compaction`] writes.
+/// The segments of the topics that the compaction audit writes.
 const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
 
 /// Harms one segment in some cluster scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
@@ -16,11 +17,9 @@ const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
 #[must_use]
 pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
     let stream = &mut Streams::new(seed).stream("segments");
-    let is_compacted =
-        |(audit, _)| matches!(audit, Audit::Compaction | Audit::CoordinatorCompaction);
     let file = if scenario.brokers == 1 {
         return scenario;
-    } else if scenario.plan.audits().any(is_compacted) && stream.one_in(2) {
+    } else if is_compacted(&scenario) && stream.one_in(2) {
         Glob::new(COMPACTED_SEGMENTS)
     } else if stream.one_in(6) {
         Glob::new("t0-*/*.log")
