@@ -36,7 +36,7 @@ use crate::{
 const HOST: &str = "127.0.0.1";
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The properties that the cluster chooses.
-const RESERVED: &[&str] = &[
+pub(crate) const RESERVED: &[&str] = &[
     "advertised.listeners",
     "broker.id",
     "controller.listener.names",

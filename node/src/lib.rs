@@ -13,6 +13,8 @@ pub mod logging;
 mod machine;
 mod monitor;
 mod node;
+mod oidc;
+mod resolver;
 pub mod shard;
 mod signals;
 mod sys;

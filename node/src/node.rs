@@ -54,6 +54,16 @@ pub fn run<M: Machine + 'static>(
     make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
     stop: Stop,
 ) -> Result<Exit, StartError> {
+    run_unless_killed(config, make, stop, None)
+}
+
+/// Like [`run`], with [`Bound::kill`].
+pub(crate) fn run_unless_killed<M: Machine + 'static>(
+    config: &NodeConfig,
+    make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
+    stop: Stop,
+    kill: Option<tokio::sync::oneshot::Receiver<()>>,
+) -> Result<Exit, StartError> {
     for note in &config.notes {
         tracing::warn!("{}", logging::escaped(note));
     }
@@ -66,7 +76,7 @@ pub fn run<M: Machine + 'static>(
         config,
         sockets,
         nodes_in_process: 1,
-        kill: None,
+        kill,
     };
     run_bound(bound, make, move || print(&line), stop)
 }

@@ -5,11 +5,17 @@ use std::{
     future::poll_fn,
     io,
     process::Command,
+    sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
+    thread,
     time::{Duration, Instant},
 };
 
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::{
+    runtime,
+    signal::unix::{Signal, SignalKind, signal},
+    sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
+};
 
 /// SIGTERM, SIGINT, and SIGHUP: a terminal that closes asks for the same.
 #[derive(Debug)]
@@ -49,6 +55,42 @@ impl StopSignals {
             }
         }
         Poll::Pending
+    }
+}
+
+/// Passes stop signals to nodes that run one after the other, so that none is lost in between.
+pub(crate) struct SignalRelay(Arc<Mutex<Relayed>>);
+
+#[derive(Default)]
+struct Relayed {
+    is_stopping: bool,
+    node: Option<UnboundedSender<()>>,
+}
+
+impl SignalRelay {
+    pub(crate) fn start() -> io::Result<Self> {
+        let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
+        let mut signals = runtime.block_on(async { StopSignals::listen() })?;
+        let shared = Arc::<Mutex<Relayed>>::default();
+        let relay = Self(Arc::clone(&shared));
+        let pass_on = move || loop {
+            runtime.block_on(signals.recv());
+            let mut relayed = shared.lock().unwrap_or_else(PoisonError::into_inner);
+            relayed.is_stopping = true;
+            let _node_has_ended = relayed.node.as_ref().map(|node| node.send(()));
+        };
+        thread::Builder::new()
+            .name("signals".to_owned())
+            .spawn::<_, ()>(pass_on)?;
+        Ok(relay)
+    }
+
+    /// Returns the signals for the next node, unless one has already arrived.
+    pub(crate) fn subscribe(&self) -> Option<UnboundedReceiver<()>> {
+        let mut relayed = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sender, receiver) = unbounded_channel();
+        relayed.node = Some(sender);
+        (!relayed.is_stopping).then_some(receiver)
     }
 }
 

@@ -1,13 +1,16 @@
 //! The broker's interface to a driver that terminates TLS, and the routing of SASL steps on links.
 
+use std::sync::Arc;
+
 use super::{Broker, Output};
 use crate::{
     config::{OverrideMap, is_dynamic_store_setting},
     event::Event,
     ids::ConnectionId,
     protocol::Listener,
-    security::ClientStep,
+    security::{ClientStep, TokenVerifier},
     storage::Frame,
+    time::Instant,
 };
 
 impl Broker {
@@ -15,6 +18,14 @@ impl Broker {
     /// principal of the verified client certificate, or `ANONYMOUS` without one. A TLS listener serves no connection without it.
     pub fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
         self.frontend.on_peer_certificate(connection, name);
+    }
+
+    /// Replaces the keys that verify the bearer tokens of a listener, by its index. Call it after every successful fetch.
+    ///
+    /// # Panics
+    /// Unless [`uses_bearer_tokens`](crate::security::uses_bearer_tokens) holds for the listener.
+    pub fn set_token_keys(&mut self, now: Instant, listener: usize, keys: Arc<dyn TokenVerifier>) {
+        self.frontend.set_token_keys(listener, keys, now);
     }
 
     /// Returns whether a connection to a SASL listener has authenticated.

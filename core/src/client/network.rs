@@ -365,10 +365,23 @@ impl<T> Network<T> {
     ) -> Result<(), EncodeError> {
         let correlation_id = self.correlation_id();
         let frame = encode_request(version, correlation_id, &self.config.client_id, request)?;
+        self.enqueue(now, peer, (R::API, version, correlation_id), frame, tag);
+        Ok(())
+    }
+
+    pub(super) fn enqueue(
+        &mut self,
+        now: Instant,
+        peer: Peer,
+        header: (ApiKey, i16, i32),
+        frame: Bytes,
+        tag: Tag<T>,
+    ) {
+        let (api, version, correlation_id) = header;
         let deadline = now.plus_millis(self.config.request_timeout_ms);
         let request = InFlight {
             correlation_id,
-            api: R::API,
+            api,
             version,
             sent: now,
             held_ms: 0,
@@ -383,7 +396,6 @@ impl<T> Network<T> {
             }
             None => self.end_lost(now, peer, request.tag, Loss::NotSent),
         }
-        Ok(())
     }
 
     /// Closes a connection; what was in flight is lost.
@@ -463,7 +475,7 @@ impl<T> Network<T> {
         }
     }
 
-    const fn correlation_id(&mut self) -> i32 {
+    pub(super) const fn correlation_id(&mut self) -> i32 {
         let id = self.next_correlation;
         self.next_correlation = id.wrapping_add(1) & i32::MAX;
         id

@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::{
     ApiError,
     backoff::Backoff,
-    network::{Network, Peer, Reply},
+    network::{Network, Peer, Reply, Tag},
 };
 use crate::{
-    protocol::{ApiKey, ClientRequest, ErrorCode, KafkaString},
+    protocol::{ApiKey, ClientRequest, EncodeError, ErrorCode, KafkaString, encode_call},
     time::Instant,
 };
 
@@ -81,6 +81,21 @@ impl<T> Network<T> {
             .ok_or(RequestError::Unsupported(R::API))?;
         self.send(now, peer, version, &build(version), tag)
             .map_err(|_| RequestError::Unencodable(R::API))
+    }
+
+    /// Like [`Self::send`], for a request that is already encoded.
+    pub(super) fn send_body(
+        &mut self,
+        now: Instant,
+        peer: Peer,
+        (api, version): (ApiKey, i16),
+        body: &[u8],
+        tag: T,
+    ) -> Result<(), EncodeError> {
+        let id = self.correlation_id();
+        let frame = encode_call((api.key(), version), id, &self.config.client_id, body)?;
+        self.enqueue(now, peer, (api, version, id), frame, Tag::Caller(tag));
+        Ok(())
     }
 
     /// Returns a retry backoff that starts short: a first attempt often only triggers what the second needs, such as a block of

@@ -39,6 +39,7 @@ pub(crate) struct ClusterConfig<'a> {
 
 /// Something that the broker acts on.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "few are queued at a time")]
 pub(crate) enum ClusterEvent {
     /// This node founds the cluster alone: its identity must become durable now, [`Cluster::identity_written`](super::Cluster::identity_written) is told when.
     Founding,

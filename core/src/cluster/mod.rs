@@ -238,8 +238,8 @@ impl Cluster {
         to: ReplyTo,
     ) {
         let request = request.into();
-        let patience = match request {
-            AnyRequest::Public(ControllerRequest::AutoCreateTopics(_)) => CREATION_MS,
+        let patience = match to {
+            ReplyTo::Metadata(_) => CREATION_MS,
             _ => FORWARD_MS,
         };
         let purpose = Purpose::Client(to, Arc::clone(&context.principal));

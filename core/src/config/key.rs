@@ -141,6 +141,31 @@ impl ConfigKey {
         self.honoured && matches!(self.update, UpdateMode::ClusterWide)
     }
 
+    /// Returns whether `class` is one of Kafka's OAUTHBEARER classes for this setting whose behaviour Seedlog has built in.
+    #[must_use]
+    pub fn is_built_in_class(&self, class: &str) -> bool {
+        let Some(class) = class.strip_prefix("org.apache.kafka.common.security.oauthbearer.")
+        else {
+            return false;
+        };
+        matches!(
+            (self.name, class.trim_start_matches("secured.")),
+            (
+                "sasl.server.callback.handler.class",
+                "OAuthBearerValidatorCallbackHandler"
+            ) | (
+                "sasl.login.callback.handler.class",
+                "OAuthBearerLoginCallbackHandler"
+            ) | (
+                "sasl.oauthbearer.jwt.validator.class",
+                "DefaultJwtValidator" | "BrokerJwtValidator" | "ClientJwtValidator"
+            ) | (
+                "sasl.oauthbearer.jwt.retriever.class",
+                "DefaultJwtRetriever" | "ClientCredentialsJwtRetriever" | "FileJwtRetriever"
+            )
+        )
+    }
+
     /// Parses and checks `text`.
     ///
     /// # Errors
@@ -151,7 +176,7 @@ impl ConfigKey {
             // No Java class can be loaded here: only the one that Kafka names itself is "found".
             let found =
                 matches!(&value, ConfigValue::Text(class) if Some(class.as_str()) == self.default);
-            if !found {
+            if !found && !self.is_built_in_class(text.trim()) {
                 return Err(ConfigError::value(
                     self.name,
                     text,

@@ -22,7 +22,7 @@ pub(crate) struct SecurityName<'a> {
     pub(crate) base: &'a str,
 }
 
-/// These tune mechanisms that cannot be enabled, or Java's TLS implementation. Ignoring them weakens nothing.
+/// These tune logins that a node never makes, or Java's TLS implementation. Ignoring them weakens nothing.
 const HARMLESS: [&str; 7] = [
     "sasl.kerberos.",
     "sasl.login.",

@@ -80,6 +80,7 @@ impl GroupCoordinator {
             capability: Capability::Groups,
             commit_timeout_ms: u64::from(number("offsets.commit.timeout.ms")),
             load_buffer_bytes: number("offsets.load.buffer.size"),
+            compression: super::group::compression(layers),
         };
         Self::with_config(config)
     }

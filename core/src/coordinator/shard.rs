@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::{
     acl::Subject,
-    batch::{Marker, ProducerState},
+    batch::{Batch, BatchBuilder, BuildError, Compression, Marker, NewRecord, ProducerState},
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
@@ -36,6 +36,28 @@ pub(crate) struct ShardRecord {
     pub(crate) key: Bytes,
     /// `None` is a tombstone.
     pub(crate) value: Option<Bytes>,
+}
+
+impl ShardRecord {
+    /// Returns a batch of this record alone. Its size does not depend on the timestamp.
+    pub(crate) fn compressed(
+        &self,
+        compression: Compression,
+        timestamp: i64,
+    ) -> Result<Batch, BuildError> {
+        let mut builder = BatchBuilder::new(compression);
+        builder.append(&self.at(timestamp))?;
+        builder.build_batch()
+    }
+
+    pub(crate) fn at(&self, timestamp: i64) -> NewRecord<'_> {
+        NewRecord {
+            timestamp,
+            key: Some(&self.key),
+            value: self.value.as_deref(),
+            headers: &[],
+        }
+    }
 }
 
 /// The broker's state, as a step sees it.

@@ -444,6 +444,11 @@ pub enum Event {
         /// The cause, without secrets.
         reason: String,
     },
+    /// A client presented a token of an unknown key. The driver should fetch the issuer's keys for this listener.
+    TokenKeysWanted {
+        /// The listener's name.
+        listener: String,
+    },
     /// This node failed to authenticate to another one, and retries.
     PeerLoginFailed {
         /// The other node.

@@ -27,7 +27,7 @@ use crate::{
         },
     },
     security::{
-        Exchange, ListenerSecurity, Mechanism, Progress, Rejection,
+        Exchange, ListenerSecurity, Mechanism, Progress, Rejection, TokenVerifier,
         UNAUTHENTICATED_FRAME_BYTES_MAX, generator,
     },
     storage::Frame,
@@ -141,6 +141,22 @@ impl Frontend {
                 session.principal = Some(user(name));
             }
         }
+    }
+
+    pub(crate) fn set_token_keys(
+        &mut self,
+        listener: usize,
+        keys: Arc<dyn TokenVerifier>,
+        now: Instant,
+    ) {
+        let policy = self
+            .authenticator
+            .listeners
+            .get_mut(listener)
+            .and_then(|it| it.tokens.as_mut());
+        policy
+            .expect("the listener offers OAUTHBEARER")
+            .set_keys(keys, now);
     }
 
     pub(crate) fn is_authenticated(&self, connection: ConnectionId) -> bool {
@@ -288,7 +304,21 @@ pub(super) fn authenticate(
                 .with_session_lifetime_ms(lifetime_ms);
             frontend.answer(services, call, response);
         }
-        Err(Rejection { reason, message }) => {
+        // Clients retry after a lost connection, but not after an error.
+        Err(Rejection {
+            reason,
+            unknown_key: Some(_),
+            ..
+        }) => fail(
+            frontend,
+            services,
+            connection,
+            format!("{mechanism}: {reason}"),
+            None,
+        ),
+        Err(Rejection {
+            reason, message, ..
+        }) => {
             let general = format!(
                 "Authentication failed during {again}authentication due to invalid credentials with SASL mechanism {mechanism}"
             );
@@ -310,7 +340,7 @@ pub(super) fn authenticate(
 /// Advances the exchange of a connection. Returns the server's token and, with the last one, the session lifetime.
 fn step(
     frontend: &mut Frontend,
-    services: &Services<'_>,
+    services: &mut Services<'_>,
     connection: ConnectionId,
     token: &[u8],
 ) -> Result<(String, u64), Rejection> {
@@ -324,24 +354,41 @@ fn step(
         .zip(session.mechanism)
         .expect("the connection is in an exchange");
     let Authenticator { listeners, rng, .. } = &mut frontend.authenticator;
-    let (listener, stored) = (&listeners[listener], &services.cluster.image().credentials);
-    let stepped = exchange.step(token, listener, |user, scram| stored.get(user, scram), rng);
+    let (listener, stored) = (
+        &mut listeners[listener],
+        &services.cluster.image().credentials,
+    );
+    let stepped = exchange.step(
+        services.now,
+        token,
+        listener,
+        |user, scram| stored.get(user, scram),
+        rng,
+    );
     match stepped {
         Ok((token, Progress::Continue(exchange))) => {
             session.exchange = Some(Box::new(exchange));
             Ok((token, 0))
         }
-        Ok((token, Progress::Authenticated(name))) => {
+        Ok((token, Progress::Authenticated(name, valid_ms))) => {
             if session.principal.get_or_insert_with(|| user(&name)).name != name {
                 return Err(Rejection::new("re-authentication cannot change the user"));
             }
-            let lifetime_ms = listener.mechanisms[&mechanism];
+            let configured = Some(listener.mechanisms[&mechanism]).filter(|millis| *millis > 0);
+            let lifetime_ms = configured.into_iter().chain(valid_ms).min().unwrap_or(0);
             session.expires =
                 (lifetime_ms > 0).then(|| services.now.instant.plus_millis(lifetime_ms));
             Ok((token, lifetime_ms))
         }
         Err(mut rejection) => {
-            if mechanism != Mechanism::Plain && stored.users().is_empty() {
+            if let Some((key, policy)) = rejection.unknown_key.zip(listener.tokens.as_mut()) {
+                policy.on_unknown_key(key);
+                let listener = frontend.listener_name(connection);
+                services
+                    .outputs
+                    .push_back(Output::Event(Event::TokenKeysWanted { listener }));
+            }
+            if matches!(mechanism, Mechanism::Scram(_)) && stored.users().is_empty() {
                 rejection.reason += "; no SCRAM user is stored (seedlog.scram.initial.users applies only to a new cluster)";
             }
             Err(rejection)

@@ -2,9 +2,9 @@
 
 use super::{
     Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
-    authentication, config_resources, delete_records, describe, describe_producers, fetch,
-    find_coordinator, leader_epoch, list_offsets, log_dirs, markers, metadata, produce,
-    producer_ids, quorum, topic_partitions, verification,
+    authentication, config_resources, delegation_tokens, delete_records, describe,
+    describe_producers, fetch, find_coordinator, leader_epoch, list_offsets, log_dirs, markers,
+    metadata, produce, producer_ids, quorum, topic_partitions, verification,
 };
 use crate::{
     controller::{
@@ -72,6 +72,13 @@ impl Frontend {
             }
             RequestBody::AlterUserScramCredentials(request) => {
                 to_controller!(AnyRequest::AlterCredentials(request))
+            }
+            RequestBody::CreateDelegationToken(_)
+            | RequestBody::RenewDelegationToken(_)
+            | RequestBody::ExpireDelegationToken(_)
+            | RequestBody::DescribeDelegationToken(_) => {
+                let response = delegation_tokens::respond(&context.principal, call.version, body);
+                self.answer(services, call, response);
             }
             RequestBody::FindCoordinator(request) => {
                 find_coordinator::execute(self, services, call, context, request);

@@ -10,15 +10,16 @@ use crate::{
     cluster::{Cluster, ReplyTo},
     controller::{
         ControllerRequest,
-        decide::{invalid_topic_name, is_internal_topic},
+        decide::{creatable, invalid_topic_name, is_internal_topic},
         image::{PartitionImage, TopicImage},
     },
     ids::{NodeId, Uuid},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid,
         messages::{
-            MetadataRequestData, MetadataRequestTopic, MetadataResponseBroker,
-            MetadataResponseData, MetadataResponsePartition, MetadataResponseTopic,
+            CreateTopicsRequestData, MetadataRequestData, MetadataRequestTopic,
+            MetadataResponseBroker, MetadataResponseData, MetadataResponsePartition,
+            MetadataResponseTopic,
         },
     },
 };
@@ -53,7 +54,15 @@ pub(super) fn execute(
     }
     let now = services.now;
     let reply_to = ReplyTo::Metadata(Box::new((call, request)));
-    let request = ControllerRequest::AutoCreateTopics(missing);
+    let layers = services.cluster.layers();
+    let request = ControllerRequest::CreateTopics(CreateTopicsRequestData {
+        topics: missing
+            .iter()
+            .map(|name| creatable(&layers, name))
+            .collect(),
+        timeout_ms: 30_000,
+        ..CreateTopicsRequestData::default()
+    });
     services.cluster.submit(now, context, request, reply_to);
 }
 

@@ -34,6 +34,7 @@ mod authentication;
 mod authorize;
 mod config_resources;
 mod connection;
+mod delegation_tokens;
 mod delete_records;
 mod describe;
 mod describe_producers;
@@ -124,7 +125,7 @@ impl Frontend {
             buckets: quotas::Buckets::new(fixed),
             produces: produce::PendingProduces::default(),
             producer_ids: producer_ids::ProducerIds::default(),
-            fetches: fetch::ParkedFetches::new(session_slots, memory.reads()),
+            fetches: fetch::ParkedFetches::new(fixed, session_slots, memory.reads()),
             session_ids,
             volume: None,
             lookups: list_offsets::PendingLookups::default(),

@@ -5,11 +5,8 @@ use std::{collections::BTreeMap, convert::identity};
 use super::{Frontend, Services, alter_configs, find_coordinator, metadata};
 use crate::{
     cluster::ReplyTo,
-    controller::{
-        AnyReply, ControllerReply,
-        decide::{AutoCreation, legacy_result},
-    },
-    protocol::{ErrorCode, ResponseBody},
+    controller::{AnyReply, ControllerReply, decide::legacy_result},
+    protocol::{ErrorCode, ResponseBody, messages::CreateTopicsResponseData},
 };
 
 impl Frontend {
@@ -36,9 +33,7 @@ impl Frontend {
             ReplyTo::Metadata(waiting) => {
                 let (call, request) = *waiting;
                 let refused = match reply {
-                    AnyReply::Public(ControllerReply::AutoCreateTopics(creations)) => {
-                        refusals(creations)
-                    }
+                    AnyReply::Public(ControllerReply::CreateTopics(response)) => denied(&response),
                     _ => BTreeMap::new(),
                 };
                 return metadata::respond(self, services, call, &request, &refused);
@@ -67,10 +62,12 @@ impl Frontend {
     }
 }
 
-/// Returns the topics that were not created, with the code that a Metadata answer gives them.
-fn refusals(creations: Vec<AutoCreation>) -> BTreeMap<String, ErrorCode> {
-    let refusals = creations.into_iter();
-    refusals
-        .map(|creation| (creation.name, creation.error))
+/// Returns the topics that the client may not create. Metadata reports any other as invalid or as not there yet.
+fn denied(response: &CreateTopicsResponseData) -> BTreeMap<String, ErrorCode> {
+    const DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
+    let topics = response.topics.iter();
+    topics
+        .filter(|topic| topic.error_code == DENIED.code())
+        .map(|topic| (topic.name.as_str().to_owned(), DENIED))
         .collect()
 }

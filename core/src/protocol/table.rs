@@ -196,6 +196,26 @@ table! {
         create_partitions_request::CreatePartitionsRequestData =>
         create_partitions_response::CreatePartitionsResponseData,
         schema cluster::CREATE_PARTITIONS;
+    /// Would create a delegation token; always fails.
+    CreateDelegationToken = 38 [1..=3, flexible from 2, Both]
+        create_delegation_token_request::CreateDelegationTokenRequestData =>
+        create_delegation_token_response::CreateDelegationTokenResponseData,
+        schema security::CREATE_DELEGATION_TOKEN;
+    /// Would renew a delegation token; always fails.
+    RenewDelegationToken = 39 [1..=2, flexible from 2, Both]
+        renew_delegation_token_request::RenewDelegationTokenRequestData =>
+        renew_delegation_token_response::RenewDelegationTokenResponseData,
+        schema security::RENEW_DELEGATION_TOKEN;
+    /// Would expire a delegation token; always fails.
+    ExpireDelegationToken = 40 [1..=2, flexible from 2, Both]
+        expire_delegation_token_request::ExpireDelegationTokenRequestData =>
+        expire_delegation_token_response::ExpireDelegationTokenResponseData,
+        schema security::EXPIRE_DELEGATION_TOKEN;
+    /// Would list delegation tokens; always fails.
+    DescribeDelegationToken = 41 [1..=3, flexible from 2, Both]
+        describe_delegation_token_request::DescribeDelegationTokenRequestData =>
+        describe_delegation_token_response::DescribeDelegationTokenResponseData,
+        schema security::DESCRIBE_DELEGATION_TOKEN;
     /// Deletes empty groups and their offsets.
     DeleteGroups = 42 [0..=2, flexible from 2, Broker]
         delete_groups_request::DeleteGroupsRequestData => delete_groups_response::DeleteGroupsResponseData,

@@ -51,6 +51,20 @@ impl<M> Authenticated<M> {
         self.now = Some(now);
     }
 
+    /// Returns whether an OAUTHBEARER exchange waits for [`Self::on_token`].
+    #[must_use]
+    pub fn wants_token(&self) -> bool {
+        let mut waiting = self.sasl.iter().flat_map(|sasl| sasl.awaiting_token());
+        waiting.next().is_some()
+    }
+
+    /// Continues the exchanges that wait for a bearer token, or fails them with a reason.
+    pub fn on_token(&mut self, token: Result<&str, &str>) {
+        if let Some(sasl) = &mut self.sasl {
+            sasl.on_bearer_token(token);
+        }
+    }
+
     /// Takes the broker and the reason of the latest failed authentication. The machine retries as after a lost connection.
     pub const fn poll_failure(&mut self) -> Option<(Address, String)> {
         self.failure.take()

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use rand_chacha::ChaCha12Rng;
 
 use super::{
-    ITERATIONS, Login, Mechanism, Scram, UNAUTHENTICATED_FRAME_BYTES_MAX,
+    ITERATIONS, Login, Mechanism, Scram, UNAUTHENTICATED_FRAME_BYTES_MAX, bearer,
     login::Secret,
     messages::{self, ServerFirst},
     scram::{equal_secrets, nonce},
@@ -42,6 +42,10 @@ pub(crate) enum ClientStep {
 enum Awaiting {
     Handshake,
     Plain,
+    /// No response: the driver has yet to provide a bearer token.
+    Token,
+    Bearer,
+    Failure,
     Challenge {
         scram: Scram,
         nonce: String,
@@ -135,10 +139,7 @@ impl SaslClient {
             return false;
         };
         if let Err(reason) = self.advance(now, connection, awaiting, frame) {
-            self.on_closed(connection);
-            self.steps
-                .0
-                .push_back((connection, ClientStep::Failed(reason)));
+            self.fail(connection, reason);
         }
         true
     }
@@ -165,11 +166,26 @@ impl SaslClient {
         frame: &Bytes,
     ) -> Result<(), String> {
         let (token, next) = match awaiting {
-            Awaiting::Handshake => self.first_token(frame)?,
+            Awaiting::Handshake => match self.first_token(frame)? {
+                Some(first) => first,
+                None => {
+                    self.sessions.0.entry(connection).or_default().awaiting = Some(Awaiting::Token);
+                    return Ok(());
+                }
+            },
+            Awaiting::Token | Awaiting::Failure => {
+                return Err(server_token(frame)
+                    .err()
+                    .unwrap_or_else(|| MALFORMED.to_owned()));
+            }
+            // A challenge describes an error. The broker fails the exchange once that is acknowledged.
+            Awaiting::Bearer if !server_token(frame)?.0.is_empty() => {
+                (bearer::SEPARATOR.to_owned(), Awaiting::Failure)
+            }
             Awaiting::Challenge { scram, nonce, bare } => {
                 self.proof(scram, &nonce, &bare, &server_token(frame)?.0)?
             }
-            Awaiting::Plain | Awaiting::Signature(_) => {
+            Awaiting::Plain | Awaiting::Bearer | Awaiting::Signature(_) => {
                 let (token, lifetime_ms) = server_token(frame)?;
                 if let Awaiting::Signature(expected) = awaiting
                     && !messages::server_signature(&token)
@@ -181,19 +197,53 @@ impl SaslClient {
                 return Ok(());
             }
         };
+        self.send_token(connection, token, next);
+        Ok(())
+    }
+
+    fn send_token(&mut self, connection: ConnectionId, token: String, next: Awaiting) {
         self.sessions.0.entry(connection).or_default().awaiting = Some(next);
         self.request(
             connection,
             &SaslAuthenticateRequestData::default().with_auth_bytes(Bytes::from(token)),
         );
-        Ok(())
     }
 
-    fn first_token(&mut self, frame: &Bytes) -> Result<(String, Awaiting), String> {
+    /// Returns the connections that wait for a bearer token.
+    pub(super) fn awaiting_token(&self) -> impl Iterator<Item = ConnectionId> {
+        let sessions = self.sessions.0.iter();
+        sessions
+            .filter(|(_, session)| matches!(session.awaiting, Some(Awaiting::Token)))
+            .map(|(connection, _)| *connection)
+    }
+
+    pub(super) fn on_bearer_token(&mut self, token: Result<&str, &str>) {
+        let waiting: Vec<ConnectionId> = self.awaiting_token().collect();
+        for connection in waiting {
+            match token {
+                Ok(token) => {
+                    let message = bearer::first_message(token, &self.login.extensions.0);
+                    self.send_token(connection, message, Awaiting::Bearer);
+                }
+                Err(reason) => self.fail(connection, reason.to_owned()),
+            }
+        }
+    }
+
+    fn fail(&mut self, connection: ConnectionId, reason: String) {
+        self.on_closed(connection);
+        self.steps
+            .0
+            .push_back((connection, ClientStep::Failed(reason)));
+    }
+
+    /// Returns `None` for OAUTHBEARER.
+    fn first_token(&mut self, frame: &Bytes) -> Result<Option<(String, Awaiting)>, String> {
         let Login {
             mechanism,
             user,
             password,
+            ..
         } = &self.login;
         let response = decode::<SaslHandshakeRequestData>(frame)?;
         if response.error_code == ErrorCode::IllegalSaslState.code() {
@@ -211,7 +261,8 @@ impl SaslClient {
                 enabled.join(", ")
             ));
         }
-        Ok(match *mechanism {
+        Ok(Some(match *mechanism {
+            Mechanism::Bearer => return Ok(None),
             Mechanism::Plain => (format!("\0{user}\0{}", password.0), Awaiting::Plain),
             Mechanism::Scram(scram) => {
                 let nonce = nonce(&mut self.rng.0);
@@ -221,7 +272,7 @@ impl SaslClient {
                     Awaiting::Challenge { scram, nonce, bare },
                 )
             }
-        })
+        }))
     }
 
     fn proof(

@@ -3,14 +3,23 @@
 use std::{collections::BTreeMap, iter::Peekable, str::Chars};
 
 const FORM: &str = "expected one entry of the form: MODULE required NAME=\"VALUE\" ...;";
-const MODULES: [&str; 2] = [
+const MODULES: [&str; 3] = [
     "org.apache.kafka.common.security.plain.PlainLoginModule",
     "org.apache.kafka.common.security.scram.ScramLoginModule",
+    "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
 ];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
 /// The options of one login module.
 pub(super) struct Jaas(pub(super) BTreeMap<String, String>);
+
+/// Returns the options in the value of `sasl.jaas.config`.
+///
+/// # Errors
+/// If it is malformed or names an unsupported login module.
+pub fn jaas_options(jaas_config: &str) -> Result<BTreeMap<String, String>, &'static str> {
+    Jaas::parse(jaas_config).map(|Jaas(options)| options)
+}
 
 enum Token {
     Text(String),
@@ -32,8 +41,9 @@ impl Jaas {
         };
         if !MODULES.contains(&module.as_str()) {
             return Err(
-                "the login module must be org.apache.kafka.common.security.plain.PlainLoginModule or \
-                 org.apache.kafka.common.security.scram.ScramLoginModule",
+                "the login module must be org.apache.kafka.common.security.plain.PlainLoginModule, \
+                 org.apache.kafka.common.security.scram.ScramLoginModule or \
+                 org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
             );
         }
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {

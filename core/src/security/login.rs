@@ -1,20 +1,22 @@
 //! SASL mechanisms, and the credentials of the connecting side.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
-use super::{Scram, jaas::Jaas};
+use super::{ITERATIONS, Scram, jaas::Jaas};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Mechanism {
     Plain,
     Scram(Scram),
+    Bearer,
 }
 
 impl Mechanism {
-    const ALL: [Self; 3] = [
+    const ALL: [Self; 4] = [
         Self::Plain,
         Self::Scram(Scram::Sha256),
         Self::Scram(Scram::Sha512),
+        Self::Bearer,
     ];
 
     pub(crate) const fn name(self) -> &'static str {
@@ -22,6 +24,7 @@ impl Mechanism {
             Self::Plain => "PLAIN",
             Self::Scram(Scram::Sha256) => "SCRAM-SHA-256",
             Self::Scram(Scram::Sha512) => "SCRAM-SHA-512",
+            Self::Bearer => "OAUTHBEARER",
         }
     }
 
@@ -29,7 +32,7 @@ impl Mechanism {
         let found = Self::ALL
             .into_iter()
             .find(|mechanism| mechanism.name() == name);
-        found.ok_or_else(|| format!("SASL mechanism {name:?} is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"))
+        found.ok_or_else(|| format!("SASL mechanism {name:?} is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER"))
     }
 }
 
@@ -43,12 +46,13 @@ impl<T> fmt::Debug for Secret<T> {
     }
 }
 
-/// A SASL mechanism, a user and a password.
+/// A SASL mechanism with its user and password, or OAUTHBEARER.
 #[derive(Clone, Debug)]
 pub struct Login {
     pub(super) mechanism: Mechanism,
     pub(super) user: String,
     pub(super) password: Secret<String>,
+    pub(super) extensions: Secret<BTreeMap<String, String>>,
 }
 
 impl Login {
@@ -58,6 +62,9 @@ impl Login {
     /// If the mechanism is another one, or the user or password is empty.
     pub fn new(mechanism: &str, user: &str, password: &str) -> Result<Self, String> {
         let mechanism = Mechanism::parse(mechanism)?;
+        if mechanism == Mechanism::Bearer {
+            return Err("OAUTHBEARER takes a token, not a password".to_owned());
+        }
         if user.is_empty() || password.is_empty() {
             return Err("a username and a password are required".to_owned());
         }
@@ -65,6 +72,28 @@ impl Login {
             mechanism,
             user: user.to_owned(),
             password: Secret(password.to_owned()),
+            extensions: Secret::default(),
+        })
+    }
+
+    /// Makes an OAUTHBEARER login with SASL extensions. The driver provides the tokens: see
+    /// [`Authenticated::wants_token`](super::Authenticated::wants_token).
+    ///
+    /// # Errors
+    /// If an extension's name is `auth` or not alphabetic, or its value is not printable ASCII.
+    pub fn bearer(extensions: BTreeMap<String, String>) -> Result<Self, String> {
+        for (name, value) in &extensions {
+            let is_word = !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphabetic());
+            let is_text = value.bytes().all(|it| it == b' ' || it.is_ascii_graphic());
+            if !is_word || name == "auth" || !is_text {
+                return Err(format!("SASL extension {name:?} is invalid"));
+            }
+        }
+        Ok(Self {
+            mechanism: Mechanism::Bearer,
+            user: String::new(),
+            password: Secret::default(),
+            extensions: Secret(extensions),
         })
     }
 
@@ -80,4 +109,23 @@ impl Login {
         }
         Self::new(mechanism, option("username"), option("password"))
     }
+}
+
+/// Derives the salted password of an AlterUserScramCredentials request. `mechanism` is the code of that API.
+///
+/// # Errors
+/// If the mechanism is unknown, or brokers would reject the number of iterations.
+pub fn salted_password(
+    mechanism: i8,
+    password: &str,
+    salt: &[u8],
+    iterations: u32,
+) -> Result<Vec<u8>, String> {
+    let scram = Scram::from_code(mechanism).ok_or("unknown SCRAM mechanism")?;
+    if !ITERATIONS.contains(&iterations) {
+        return Err(format!(
+            "the number of iterations must be in {ITERATIONS:?}"
+        ));
+    }
+    Ok(scram.salted_password(password, salt, iterations))
 }

@@ -9,6 +9,14 @@ pub(super) fn plain(token: &str) -> Option<[&str; 3]> {
     parts.next().is_none().then_some(fields)
 }
 
+/// Returns the authorization id and the rest of a first message. Kafka has no channel binding.
+pub(super) fn gs2_header(token: &str) -> Option<(String, &str)> {
+    match token.strip_prefix("n,")?.split_once(',')? {
+        ("", rest) => Some((String::new(), rest)),
+        (named, rest) => Some((unescape(named.strip_prefix("a=")?)?, rest)),
+    }
+}
+
 pub(super) struct ClientFirst<'a> {
     pub(super) authorization_id: String,
     pub(super) user: String,
@@ -20,14 +28,10 @@ pub(super) struct ClientFirst<'a> {
 
 impl<'a> ClientFirst<'a> {
     pub(super) fn parse(token: &'a str) -> Option<Self> {
-        // Kafka has no channel binding.
-        let (authorization_id, bare) = token.strip_prefix("n,")?.split_once(',')?;
+        let (authorization_id, bare) = gs2_header(token)?;
         let mut parts = bare.split(',');
         Some(Self {
-            authorization_id: match authorization_id {
-                "" => String::new(),
-                named => unescape(named.strip_prefix("a=")?)?,
-            },
+            authorization_id,
             user: unescape(attribute(&mut parts, "n=")?)?,
             nonce: attribute(&mut parts, "r=").filter(|nonce| is_printable(nonce))?,
             is_delegation_token: parts

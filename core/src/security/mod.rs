@@ -1,9 +1,10 @@
-//! Authentication: security protocols, and both sides of SASL PLAIN and SCRAM.
+//! Authentication: security protocols, and both sides of SASL PLAIN, SCRAM and OAUTHBEARER.
 //!
 //! TLS belongs to the driver, which reports each handshake with
 //! [`Broker::on_peer_certificate`](crate::broker::Broker::on_peer_certificate). A client machine gets SASL from [`Authenticated`].
 
 mod authenticated;
+mod bearer;
 mod client;
 mod initial_users;
 mod jaas;
@@ -19,9 +20,11 @@ mod unsupported;
 
 pub use self::{
     authenticated::Authenticated,
-    login::Login,
+    bearer::{Claims, TokenError, TokenVerifier, bearer_setting},
+    jaas::jaas_options,
+    login::{Login, salted_password},
     protocol::{SecurityProtocol, listener_setting},
-    settings::{check_settings, inter_broker_login},
+    settings::{check_settings, inter_broker_login, uses_bearer_tokens},
 };
 pub(crate) use self::{
     client::{ClientStep, SaslClient},
@@ -32,7 +35,7 @@ pub(crate) use self::{
     settings::{ListenerSecurity, SecuritySettings},
 };
 
-/// The largest frame that a peer may send before it has authenticated. PLAIN and SCRAM need a few hundred bytes.
+/// The largest frame that a peer may send before it has authenticated. A bearer token needs a few thousand bytes.
 pub const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 * 1024;
 
 /// Runs every SASL parser on `bytes`, for fuzzing. Returns how many accepted them.
@@ -45,6 +48,7 @@ pub fn parse_untrusted(bytes: &[u8]) -> usize {
         messages::ServerFirst::parse(&text).is_some(),
         messages::ClientFinal::parse(&text).is_some(),
         messages::server_signature(&text).is_some(),
+        bearer::parse(&text).is_some(),
         jaas::Jaas::parse(&text).is_ok(),
         initial_users::parse(&text).is_ok(),
     ];

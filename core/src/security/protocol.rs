@@ -1,5 +1,6 @@
 //! Security protocols, and the settings of one listener.
 
+use super::Mechanism;
 use crate::config::OverrideMap;
 
 /// How a listener is secured; the discriminant is Kafka's id.
@@ -77,4 +78,23 @@ pub fn listener_setting<'a>(
         .get(&prefixed(listener, name))
         .or_else(|| properties.get(name));
     value.map(|value| value.trim())
+}
+
+pub(super) fn mechanism_property(listener: &str, mechanism: Mechanism, name: &str) -> String {
+    prefixed(
+        listener,
+        &format!("{}.{name}", mechanism.name().to_ascii_lowercase()),
+    )
+}
+
+/// Like [`listener_setting`], but the mechanism's prefix comes first.
+pub(super) fn mechanism_setting<'a>(
+    properties: &'a OverrideMap,
+    listener: &str,
+    mechanism: Mechanism,
+    name: &str,
+) -> Option<&'a str> {
+    let own = properties.get(&mechanism_property(listener, mechanism, name));
+    own.map(|value| value.trim())
+        .or_else(|| listener_setting(properties, listener, name))
 }

@@ -4,10 +4,12 @@ use rand_chacha::ChaCha12Rng;
 
 use super::{
     Credential, ListenerSecurity, Mechanism, Scram,
+    bearer::{self, INVALID_TOKEN, TokenError},
     login::Secret,
     messages::{self, ClientFinal, ClientFirst},
     scram::{equal_secrets, nonce},
 };
+use crate::time::Now;
 
 const OTHER_IDENTITY: &str =
     "Authentication failed: Client requested an authorization id that is different from username";
@@ -17,6 +19,8 @@ const OTHER_IDENTITY: &str =
 pub(crate) enum Exchange {
     First(Mechanism),
     Proof(Challenge),
+    /// A bearer token was invalid for this reason. The client acknowledges the error before the exchange fails.
+    Acknowledgement(&'static str),
 }
 
 #[derive(Debug)]
@@ -30,8 +34,8 @@ pub(crate) struct Challenge {
 
 pub(crate) enum Progress {
     Continue(Exchange),
-    /// The client is this user.
-    Authenticated(String),
+    /// The client is this user, for at most so many milliseconds.
+    Authenticated(String, Option<u64>),
 }
 
 /// A failed exchange.
@@ -40,6 +44,8 @@ pub(crate) struct Rejection {
     pub(crate) reason: String,
     /// For the client, where Kafka has a specific message.
     pub(crate) message: Option<&'static str>,
+    /// The client may succeed once the issuer's keys have been fetched again.
+    pub(crate) unknown_key: Option<bearer::KeyName>,
 }
 
 impl Rejection {
@@ -47,6 +53,7 @@ impl Rejection {
         Self {
             reason: reason.into(),
             message: None,
+            unknown_key: None,
         }
     }
 
@@ -68,6 +75,7 @@ impl Exchange {
     /// Takes the client's token and returns the server's. `stored` looks up a SCRAM credential in the metadata.
     pub(crate) fn step<'a>(
         self,
+        now: Now,
         token: &[u8],
         listener: &'a ListenerSecurity,
         stored: impl Fn(&str, Scram) -> Option<&'a Credential>,
@@ -83,8 +91,10 @@ impl Exchange {
         match self {
             Self::First(Mechanism::Plain) => Ok((
                 String::new(),
-                Progress::Authenticated(plain(token, listener)?),
+                Progress::Authenticated(plain(token, listener)?, None),
             )),
+            Self::First(Mechanism::Bearer) => bearer(now, token, listener),
+            Self::Acknowledgement(reason) => Err(Rejection::new(reason).telling(INVALID_TOKEN)),
             Self::First(Mechanism::Scram(scram)) => {
                 let first = ClientFirst::parse(token).ok_or_else(Rejection::malformed)?;
                 if first.is_delegation_token {
@@ -109,7 +119,7 @@ impl Exchange {
             Self::Proof(challenge) => {
                 let response =
                     challenge.verify(token, credential(&challenge.user, challenge.scram)?)?;
-                Ok((response, Progress::Authenticated(challenge.user)))
+                Ok((response, Progress::Authenticated(challenge.user, None)))
             }
         }
     }
@@ -142,6 +152,35 @@ fn plain(token: &str, listener: &ListenerSecurity) -> Result<String, Rejection> 
             Err(Rejection::wrong_password(user).telling(INVALID))
         }
         Some(_) => check_identity(authorization_id, user).map(|()| user.to_owned()),
+    }
+}
+
+fn bearer(
+    now: Now,
+    message: &str,
+    listener: &ListenerSecurity,
+) -> Result<(String, Progress), Rejection> {
+    let (authorization_id, token) = bearer::parse(message).ok_or_else(Rejection::malformed)?;
+    let policy = listener
+        .tokens
+        .as_ref()
+        .expect("the listener offers OAUTHBEARER");
+    match policy.admit(token, now) {
+        Ok((user, lifetime_ms)) => {
+            check_identity(&authorization_id, &user)?;
+            Ok((
+                String::new(),
+                Progress::Authenticated(user, Some(lifetime_ms)),
+            ))
+        }
+        Err(TokenError::Invalid(reason)) => Ok((
+            INVALID_TOKEN.to_owned(),
+            Progress::Continue(Exchange::Acknowledgement(reason)),
+        )),
+        Err(TokenError::UnknownKey) => Err(Rejection {
+            unknown_key: Some(bearer::KeyName::of(token)),
+            ..Rejection::new("the token's key is unknown; fetching the issuer's keys")
+        }),
     }
 }
 

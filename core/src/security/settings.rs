@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Credential, ITERATIONS, Login, Mechanism, Scram, SecurityProtocol, generator, initial_users,
+    Credential, ITERATIONS, Login, Mechanism, Scram, SecurityProtocol,
+    bearer::TokenPolicy,
+    generator, initial_users,
     jaas::Jaas,
     listener_setting,
     login::Secret,
-    protocol::{prefixed, protocol_map},
+    protocol::{mechanism_property, mechanism_setting, protocol_map},
     scram::nonce,
     unsupported,
 };
@@ -22,6 +24,7 @@ pub(crate) struct ListenerSecurity {
     /// The enabled mechanisms, each with its session lifetime in milliseconds; 0 is unlimited.
     pub(crate) mechanisms: BTreeMap<Mechanism, u64>,
     pub(crate) failure_delay_ms: u64,
+    pub(crate) tokens: Option<TokenPolicy>,
     /// The SHA-256 of each PLAIN user's password.
     pub(super) plain_digests: Secret<BTreeMap<String, Vec<u8>>>,
     /// Stored credentials are readable only once the quorum has a leader, so a controller also accepts its own SCRAM login.
@@ -48,6 +51,12 @@ pub fn check_settings(config: &BrokerConfig) -> Result<(), String> {
 #[must_use]
 pub fn inter_broker_login(config: &BrokerConfig) -> Option<Login> {
     SecuritySettings::read(config, [0; 32]).ok()?.broker_login
+}
+
+/// Returns whether a listener offers OAUTHBEARER, and so needs the issuer's keys.
+#[must_use]
+pub fn uses_bearer_tokens(properties: &OverrideMap, listener: &str) -> bool {
+    ListenerSecurity::read(properties, listener).is_ok_and(|it| it.tokens.is_some())
 }
 
 impl SecuritySettings {
@@ -88,6 +97,7 @@ impl SecuritySettings {
             mechanism: Mechanism::Scram(scram),
             user,
             password,
+            ..
         }) = &settings.controller_login
             && let Some(index) = position(config, controller)
         {
@@ -118,6 +128,11 @@ impl SecuritySettings {
         }
         let name = listener_setting(properties, listener, property).unwrap_or(DEFAULT_MECHANISM);
         let mechanism = Mechanism::parse(name).map_err(|error| format!("{property}: {error}"))?;
+        if mechanism == Mechanism::Bearer {
+            return Err(format!(
+                "{property}: OAUTHBEARER is not supported between nodes; use SCRAM, PLAIN or client certificates"
+            ));
+        }
         if position(config, listener)
             .is_some_and(|index| !self.listeners[index].mechanisms.contains_key(&mechanism))
         {
@@ -165,14 +180,8 @@ impl ListenerSecurity {
             let mechanism = Mechanism::parse(name.trim()).map_err(|error| {
                 format!("sasl.enabled.mechanisms of listener {listener}: {error}")
             })?;
-            let lifetime = properties.get(&mechanism_property(
-                listener,
-                mechanism,
-                "connections.max.reauth.ms",
-            ));
-            let lifetime = lifetime
-                .map(String::as_str)
-                .or_else(|| setting("connections.max.reauth.ms"));
+            let lifetime =
+                mechanism_setting(properties, listener, mechanism, "connections.max.reauth.ms");
             security
                 .mechanisms
                 .insert(mechanism, lifetime.map_or(0, millis));
@@ -182,6 +191,9 @@ impl ListenerSecurity {
                 .map(|text| Jaas::parse(text))
                 .transpose();
             let jaas = jaas.map_err(|error| format!("{property}: {error}"))?;
+            if mechanism == Mechanism::Bearer {
+                security.tokens = Some(TokenPolicy::read(properties, listener)?);
+            }
             if mechanism == Mechanism::Plain {
                 let Some(Jaas(options)) = jaas else {
                     return Err(format!(
@@ -209,11 +221,4 @@ fn position(config: &BrokerConfig, name: &str) -> Option<usize> {
         .listeners
         .iter()
         .position(|listener| listener.name.eq_ignore_ascii_case(name))
-}
-
-fn mechanism_property(listener: &str, mechanism: Mechanism, name: &str) -> String {
-    prefixed(
-        listener,
-        &format!("{}.{name}", mechanism.name().to_ascii_lowercase()),
-    )
 }

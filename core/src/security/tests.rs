@@ -99,6 +99,7 @@ fn truncated_and_altered_tokens_do_not_panic() {
         "r=x,s=AA==,i=1",
         "c=biws,r=x,p=AA==",
         "v=AA==",
+        "n,a=u,\x01auth=Bearer t\x01\x01",
         "SCRAM-SHA-512=[name=u,password=p]",
         &jaas,
     ] {

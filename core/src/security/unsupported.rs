@@ -72,9 +72,16 @@ fn problem(name: &SecurityName<'_>, value: &str) -> Option<String> {
             "a broker needs the prefix listener.name.LISTENER.MECHANISM., in lower case".to_owned(),
         );
     }
+    let has_token_prefix = name.mechanism == Some("oauthbearer");
+    let is_for_tokens = has_token_prefix && name.base.starts_with("sasl.oauthbearer.");
+    // Seedlog does what these classes do, but only for OAUTHBEARER.
+    if key.is_built_in_class(value) && (has_token_prefix || name.mechanism.is_none()) {
+        return None;
+    }
     if key.is_honoured() {
         if name.mechanism.is_some()
             && !matches!(name.base, "sasl.jaas.config" | "connections.max.reauth.ms")
+            && !is_for_tokens
         {
             return Some("this setting takes no mechanism prefix".to_owned());
         }

@@ -1,6 +1,6 @@
 //! How the client commands find a cluster, and what they say when they do not.
 
-use std::{io, time::Duration};
+use std::{io, process::ExitCode, time::Duration};
 
 use seedlog_core::{
     client::{
@@ -12,21 +12,28 @@ use seedlog_core::{
 };
 use tokio::{runtime, time};
 
-use super::output::remark;
+use super::{
+    output::{complain, remark},
+    troubles::Troubles,
+};
 use crate::{
     client::{ClientSecurity, Driver, Happening, SecurityError},
     tls::is_rejection,
 };
 
+const DEFAULT_SERVER: &str = "127.0.0.1:9092";
+
 /// Where to find the cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct Bootstrap {
-    /// Bootstrap brokers, as comma-separated HOST:PORT pairs; one is enough
+    /// Bootstrap brokers, as comma-separated HOST[:PORT] entries; one is enough
     #[arg(
         short = 'b',
         long,
         value_name = "ADDRESS",
-        default_value = "127.0.0.1:9092",
+        env = "SEEDLOG_BOOTSTRAP_SERVER",
+        hide_env_values = true,
+        default_value = DEFAULT_SERVER,
         value_parser = servers
     )]
     pub(super) bootstrap_server: Servers,
@@ -34,11 +41,16 @@ pub(super) struct Bootstrap {
     #[arg(long, value_name = "MS")]
     pub(super) timeout_ms: Option<u64>,
     /// A properties file with security.protocol and the ssl.* and sasl.* settings of Kafka's Java client
-    #[arg(long, value_name = "FILE", value_parser = command_config)]
+    #[arg(long, value_name = "FILE", env = "SEEDLOG_COMMAND_CONFIG", hide_env_values = true, value_parser = command_config)]
     command_config: Option<ClientSecurity>,
 }
 
 fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
+    // An empty variable is as good as none.
+    if path.is_empty() && std::env::var_os("SEEDLOG_COMMAND_CONFIG").is_some_and(|it| it.is_empty())
+    {
+        return Ok(ClientSecurity::default());
+    }
     let security = ClientSecurity::load(path)?;
     if !security.ignored().is_empty() {
         remark(format_args!(
@@ -67,7 +79,20 @@ pub(super) struct Servers {
 }
 
 fn servers(text: &str) -> Result<Servers, String> {
-    match Address::parse_list(text) {
+    if text.is_empty()
+        && std::env::var_os("SEEDLOG_BOOTSTRAP_SERVER").is_some_and(|it| it.is_empty())
+    {
+        return servers(DEFAULT_SERVER);
+    }
+    let entries = text
+        .split(',')
+        .map(str::trim)
+        .filter(|entry| !entry.is_empty());
+    let addresses = entries.map(|entry| match entry.ends_with(']') || !entry.contains(':') {
+        true => format!("{entry}:{DEFAULT_PORT}").parse(),
+        false => entry.parse(),
+    });
+    match addresses.collect::<Result<Vec<Address>, _>>() {
         Ok(addresses) if addresses.is_empty() => Err("expected HOST:PORT".to_owned()),
         Ok(addresses) => Ok(Servers {
             addresses,
@@ -185,6 +210,7 @@ impl Bootstrap {
         Ok(Session {
             bootstrap: self,
             driver: self.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
+            troubles: Troubles::default(),
         })
     }
 
@@ -241,6 +267,7 @@ impl Bootstrap {
 pub(super) struct Session<'a> {
     bootstrap: &'a Bootstrap,
     driver: Driver<Admin>,
+    troubles: Troubles,
 }
 
 impl Session<'_> {
@@ -254,7 +281,6 @@ impl Session<'_> {
         let is_order = is_order(&call);
         let (machine, now) = self.driver.machine_now();
         let id = machine.call(now, call);
-        let mut last = None;
         let timeout_ms = self.bootstrap.patience_ms();
         let patience = Duration::from_millis(timeout_ms.saturating_add(GRACE_MS));
         let ended = time::timeout(patience, async {
@@ -264,7 +290,9 @@ impl Session<'_> {
                         return Ok::<_, CommandError>(event);
                     }
                     Happening::Event(_) => {}
-                    Happening::CannotConnect { to, error } => last = Some(retriable(&to, error)?),
+                    Happening::CannotConnect { to, error } => {
+                        self.troubles.tell(&to, retriable(&to, error)?)
+                    }
                 }
             }
         });
@@ -272,7 +300,7 @@ impl Session<'_> {
             result, repeats, ..
         }) = ended.await.ok().transpose()?
         else {
-            return Err(self.bootstrap.unreachable(last));
+            return Err(self.bootstrap.unreachable(self.troubles.take_last()));
         };
         match result {
             Ok(answer) => Ok(Told { answer, repeats }),
@@ -281,7 +309,9 @@ impl Session<'_> {
             Err(AdminError::TimedOut(_)) if is_order && repeats > 0 => {
                 Err(CommandError::Undecided { timeout_ms })
             }
-            Err(AdminError::TimedOut(ErrorCode::None)) => Err(self.bootstrap.unreachable(last)),
+            Err(AdminError::TimedOut(ErrorCode::None)) => {
+                Err(self.bootstrap.unreachable(self.troubles.take_last()))
+            }
             Err(error) => Err(CommandError::Admin(error)),
         }
     }
@@ -323,10 +353,27 @@ pub(super) fn block_on<T>(
     ended
 }
 
+/// Reports a command's error, if any.
+pub(super) fn exit_status(result: Result<(), CommandError>) -> ExitCode {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        // The reader of the output has seen enough.
+        Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+            ExitCode::SUCCESS
+        }
+        Err(error) => {
+            complain(error);
+            ExitCode::FAILURE
+        }
+    }
+}
+
 /// Draws what jitter and partitioner are fed with.
 fn seed() -> io::Result<u64> {
     crate::sys::random().map(u64::from_ne_bytes)
 }
+
+const DEFAULT_PORT: u16 = 9092;
 
 /// How long the cluster is waited for when nothing else is asked for.
 const PATIENCE_MS: u64 = 10_000;

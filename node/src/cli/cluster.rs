@@ -21,9 +21,9 @@ use serde_json::Value;
 
 use super::{
     balance,
-    bootstrap::{Bootstrap, CommandError, Session, block_on, unexpected},
-    features, json,
-    output::{complain, escaped},
+    bootstrap::{Bootstrap, CommandError, Session, block_on, exit_status, unexpected},
+    elections, features, json,
+    output::escaped,
 };
 
 /// Commands about the cluster.
@@ -52,6 +52,12 @@ pub(super) enum ClusterCommand {
     /// Run this once every node runs the new release. It enables that release's features and cannot be undone: older releases can no
     /// longer run in the cluster.
     Upgrade(features::UpgradeArgs),
+    /// Lower the level of a feature, if that loses no metadata
+    Downgrade(features::DowngradeArgs),
+    /// Return leadership to the preferred replicas, or elect leaders for offline partitions
+    ElectLeaders(elections::ElectArgs),
+    /// Forget a broker without moving its replicas; a running broker exits
+    Unregister(elections::UnregisterArgs),
 }
 
 /// Options of `seedlog cluster status`.
@@ -68,24 +74,16 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) fn run(command: &ClusterCommand) -> ExitCode {
-    let result = match command {
+    exit_status(match command {
         ClusterCommand::Status(args) => block_on(status(args)),
         ClusterCommand::Rebalance(args) => block_on(balance::rebalance(args)),
         ClusterCommand::Decommission(args) => block_on(balance::decommission(args)),
         ClusterCommand::Features(args) => block_on(features::show(args)),
         ClusterCommand::Upgrade(args) => block_on(features::upgrade(args)),
-    };
-    match result {
-        Ok(()) => ExitCode::SUCCESS,
-        // Whoever reads the output has seen enough.
-        Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            complain(error);
-            ExitCode::FAILURE
-        }
-    }
+        ClusterCommand::Downgrade(args) => block_on(features::downgrade(args)),
+        ClusterCommand::ElectLeaders(args) => block_on(elections::elect(args)),
+        ClusterCommand::Unregister(args) => block_on(elections::unregister(args)),
+    })
 }
 
 async fn status(args: &StatusArgs) -> Result<(), CommandError> {
@@ -235,7 +233,10 @@ impl Report<'_> {
 }
 
 /// Asks for the quorum, of brokers that have answered other questions.
-async fn quorum(session: &mut Session<'_>, timeout_ms: u64) -> Result<QuorumStatus, CommandError> {
+pub(super) async fn quorum(
+    session: &mut Session<'_>,
+    timeout_ms: u64,
+) -> Result<QuorumStatus, CommandError> {
     match session.call(AdminCall::DescribeQuorum).await {
         Ok(told) => match told.answer {
             AdminAnswer::Quorum(Some(quorum)) => said("the quorum", quorum),

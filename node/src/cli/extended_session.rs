@@ -1,17 +1,51 @@
-//! Runs group and feature calls for the commands.
+//! Runs group, feature and raw calls for the commands.
 
-use seedlog_core::client::{
-    AdminRequest, AdminResponse, ClientConfig, ExtendedAdmin, RequestError,
+use std::time::Duration;
+
+use seedlog_core::{
+    client::{
+        AdminRequest, AdminResponse, ApiError, ClientConfig, ExtendedAdmin, RawRequest,
+        RequestError,
+    },
+    ids::NodeId,
+    protocol::{ClientRequest, ErrorCode, KafkaString},
 };
-use seedlog_core::protocol::ErrorCode;
+use tokio::time::{Instant, sleep};
 
-use super::bootstrap::{Bootstrap, CommandError, retriable};
+use super::{
+    bootstrap::{Bootstrap, CommandError, retriable, unexpected},
+    troubles::Troubles,
+};
 use crate::client::{Driver, Happening};
+
+/// The request had no effect, and the same broker will accept it soon.
+const TRANSIENT: [ErrorCode; 3] = [
+    ErrorCode::NotController,
+    ErrorCode::CoordinatorLoadInProgress,
+    ErrorCode::CoordinatorNotAvailable,
+];
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+pub(super) fn wire(text: &str) -> KafkaString {
+    text.to_owned().into()
+}
+
+/// Converts the error fields of a response.
+pub(super) fn check(code: i16, message: Option<&KafkaString>) -> Result<(), ApiError> {
+    match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::None => Ok(()),
+        code => Err(ApiError {
+            code,
+            message: message.filter(|it| !it.is_empty()).map(ToString::to_string),
+        }),
+    }
+}
 
 /// Consecutive calls that share connections.
 pub(super) struct ExtendedSession<'a> {
     bootstrap: &'a Bootstrap,
     driver: Driver<ExtendedAdmin>,
+    troubles: Troubles,
 }
 
 impl<'a> ExtendedSession<'a> {
@@ -20,31 +54,70 @@ impl<'a> ExtendedSession<'a> {
         Ok(Self {
             bootstrap,
             driver: bootstrap.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
+            troubles: Troubles::default(),
         })
+    }
+
+    /// Sends a request to a broker, or to any, and fails with the error that `error` finds in the response.
+    pub(super) async fn request<R: ClientRequest>(
+        &mut self,
+        broker: Option<NodeId>,
+        request: &R,
+        error: impl Fn(&R::Response) -> Result<(), ApiError>,
+    ) -> Result<R::Response, CommandError> {
+        let name = R::API.spec().name;
+        let is_write = !name.starts_with("Describe") && !name.starts_with("List");
+        let (request, start) = (RawRequest::new(broker, request), Instant::now());
+        loop {
+            let AdminResponse::Raw(response) = self
+                .run(AdminRequest::Raw(request.clone()), is_write)
+                .await?
+            else {
+                return Err(unexpected());
+            };
+            let response = response.decode::<R>()?;
+            let has_time = start.elapsed() < Duration::from_millis(self.bootstrap.patience_ms());
+            match error(&response) {
+                Ok(()) => return Ok(response),
+                Err(error) if has_time && TRANSIENT.contains(&error.code) => {
+                    sleep(RETRY_BACKOFF).await
+                }
+                Err(error) => return Err(RequestError::from(error).into()),
+            }
+        }
     }
 
     pub(super) async fn call(
         &mut self,
         request: AdminRequest,
     ) -> Result<AdminResponse, CommandError> {
+        let is_write = matches!(
+            request,
+            AdminRequest::DeleteGroup { .. }
+                | AdminRequest::CommitOffsets { .. }
+                | AdminRequest::Balance(_)
+                | AdminRequest::UpdateFeatures {
+                    validate_only: false,
+                    ..
+                }
+        );
+        self.run(request, is_write).await
+    }
+
+    async fn run(
+        &mut self,
+        request: AdminRequest,
+        is_write: bool,
+    ) -> Result<AdminResponse, CommandError> {
         let is_delete = matches!(request, AdminRequest::DeleteGroup { .. });
-        let is_write = is_delete
-            || matches!(
-                request,
-                AdminRequest::CommitOffsets { .. }
-                    | AdminRequest::Balance(_)
-                    | AdminRequest::UpdateFeatures {
-                        validate_only: false,
-                        ..
-                    }
-            );
         let (admin, now) = self.driver.machine_now();
         admin.call(now, request);
-        let mut last = None;
         let completion = loop {
             match self.driver.next().await {
                 Happening::Event(completion) => break completion,
-                Happening::CannotConnect { to, error } => last = Some(retriable(&to, error)?),
+                Happening::CannotConnect { to, error } => {
+                    self.troubles.tell(&to, retriable(&to, error)?)
+                }
             }
         };
         let is_in_doubt = is_write && completion.repeats > 0;
@@ -57,7 +130,7 @@ impl<'a> ExtendedSession<'a> {
                 Ok(AdminResponse::Done)
             }
             Err(_) if self.driver.machine().cluster().brokers.is_empty() => {
-                Err(self.bootstrap.unreachable(last))
+                Err(self.bootstrap.unreachable(self.troubles.take_last()))
             }
             Err(error @ RequestError::TimedOut(_)) if is_in_doubt => Err(CommandError::Said(
                 format!("{error}; the change may still happen, so check before you retry").into(),

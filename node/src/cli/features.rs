@@ -1,4 +1,4 @@
-//! `seedlog cluster features` and `seedlog cluster upgrade`.
+//! `seedlog cluster features`, `upgrade` and `downgrade`.
 
 use std::collections::BTreeMap;
 
@@ -6,11 +6,12 @@ use seedlog_core::{
     client::{AdminRequest, AdminResponse, BrokerFeatures},
     controller::records::METADATA_VERSION,
     ids::NodeId,
+    protocol::messages::{UpdateFeaturesRequestData, update_features_request::FeatureUpdateKey},
 };
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
-    extended_session::ExtendedSession,
+    extended_session::{ExtendedSession, check, wire},
     json,
     output::{cell, print, print_table},
 };
@@ -33,6 +34,37 @@ pub(super) struct UpgradeArgs {
     dry_run: bool,
     #[command(flatten)]
     bootstrap: Bootstrap,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct DowngradeArgs {
+    /// The feature, such as group.version
+    feature: String,
+    /// The new level; 0 disables the feature
+    #[arg(value_parser = clap::value_parser!(i16).range(0..))]
+    level: i16,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+pub(super) async fn downgrade(args: &DowngradeArgs) -> Result<(), CommandError> {
+    const SAFE_DOWNGRADE: i8 = 2;
+    let update = FeatureUpdateKey::default()
+        .with_feature(wire(&args.feature))
+        .with_max_version_level(args.level)
+        .with_upgrade_type(SAFE_DOWNGRADE);
+    let request = UpdateFeaturesRequestData::default().with_feature_updates(vec![update]);
+    ExtendedSession::new(&args.bootstrap)?
+        .request(None, &request, |response| {
+            check(response.error_code, response.error_message.as_ref())?;
+            let mut results = response.results.iter();
+            results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+        })
+        .await?;
+    Ok(print(format_args!(
+        "{} is at level {}.",
+        args.feature, args.level
+    ))?)
 }
 
 async fn describe(

@@ -2,6 +2,7 @@
 
 use std::io;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use seedlog_core::{
     client::{
         BrokerFeatures, BrokerStatus, ConfigEntry, MemberDescription, PartitionMetadata,
@@ -14,17 +15,34 @@ use serde_json::{Map, Value, json};
 use super::output;
 use crate::logging::is_unprintable;
 
-/// Prints one line. Characters that JSON allows raw but terminals interpret are escaped too.
 pub(super) fn print(document: impl Into<Value>) -> io::Result<()> {
+    output::print(line(&document.into()))
+}
+
+/// Characters that JSON allows raw but terminals interpret are escaped too.
+pub(super) fn line(document: &Value) -> String {
     let mut line = String::new();
-    for character in document.into().to_string().chars() {
+    for character in document.to_string().chars() {
         if is_unprintable(character) {
             line += &format!("\\u{:04x}", u32::from(character));
         } else {
             line.push(character);
         }
     }
-    output::print(line)
+    line
+}
+
+/// A key or value: a string if it is UTF-8, else `{"base64": ...}`.
+pub(super) fn bytes(bytes: Option<&[u8]>) -> Value {
+    match bytes.map(|bytes| (bytes, str::from_utf8(bytes))) {
+        None => Value::Null,
+        Some((_, Ok(text))) => text.into(),
+        Some((bytes, Err(_))) => json!({ "base64": STANDARD.encode(bytes) }),
+    }
+}
+
+pub(super) fn header(key: &[u8], value: Option<&[u8]>) -> Value {
+    json!({ "key": bytes(Some(key)), "value": bytes(value) })
 }
 
 pub(super) fn topic(name: &TopicName, topic: &TopicMetadata) -> Value {

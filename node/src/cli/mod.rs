@@ -1,26 +1,42 @@
 //! The command line.
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{
+    io::{self, Write as _},
+    path::PathBuf,
+    process::ExitCode,
+};
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, Parser, Subcommand};
 
+use self::bootstrap::{block_on, exit_status};
 use crate::config::split_host_port;
 
+mod acl;
 mod balance;
+mod bench;
 mod bootstrap;
+mod broker_config;
 mod cluster;
 mod consume;
 mod dev;
+mod dump;
+mod elections;
 mod extended_session;
 mod features;
 mod group;
 mod json;
+mod listing;
 mod output;
 mod produce;
+mod quota;
 mod recover;
 mod start;
+mod times;
 mod topic;
+mod transaction;
 mod troubles;
+mod user;
+mod voter;
 
 /// A Kafka-compatible replicated log in one small binary.
 ///
@@ -51,12 +67,30 @@ enum Command {
     /// Show cluster status and feature levels, and finalize an upgrade
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
-    /// Create, list, describe, alter and delete topics
+    /// Create, list, describe, alter, trim, reassign and delete topics
     #[command(subcommand)]
     Topic(topic::TopicCommand),
     /// List, describe and delete consumer groups, and reset their offsets
     #[command(subcommand)]
     Group(group::GroupCommand),
+    /// Add, remove and list ACLs
+    #[command(subcommand)]
+    Acl(acl::AclCommand),
+    /// Set, delete and list SCRAM users
+    #[command(subcommand)]
+    User(user::UserCommand),
+    /// Set, delete and list client quotas
+    #[command(subcommand)]
+    Quota(quota::QuotaCommand),
+    /// Set, delete and list broker configs
+    #[command(subcommand)]
+    Config(broker_config::ConfigCommand),
+    /// Add, remove and list the voters of the controller quorum
+    #[command(subcommand)]
+    Voter(voter::VoterCommand),
+    /// List transactions, and abort hanging ones
+    #[command(subcommand)]
+    Transaction(transaction::TransactionCommand),
     /// Write lines from standard input to a topic, one record per line
     ///
     /// Records keep their order within a partition. With --acks all the producer is idempotent if the cluster supports it, so retries
@@ -84,6 +118,19 @@ enum Command {
   seedlog recover --log-dir /var/lib/seedlog --force-quorum
   seedlog recover --log-dir /var/lib/seedlog --restored")]
     Recover(recover::RecoverArgs),
+    /// Print the batches of segment files; exits with status 1 if one is corrupt or incomplete
+    Dump(dump::DumpArgs),
+    /// Produce random records, and report throughput and latency percentiles
+    #[command(after_help = "Example:
+  seedlog bench load --rate 2000 --seconds 30")]
+    Bench(bench::BenchArgs),
+    /// Print the completion script for a shell
+    #[command(after_help = "Example:
+  source <(seedlog completions bash)")]
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
 }
 
 /// Options of `seedlog dev`.
@@ -104,6 +151,9 @@ pub struct DevArgs {
     /// The data directory; delete it to start empty
     #[arg(long, value_name = "DIR", default_value = "seedlog-data", value_parser = data_folder)]
     data: String,
+    /// A broker setting; repeatable
+    #[arg(long = "override", value_name = "NAME=VALUE", value_parser = dev::setting)]
+    overrides: Vec<(String, String)>,
 }
 
 /// Options of `seedlog start`.
@@ -168,13 +218,25 @@ pub fn main() -> ExitCode {
         Command::Produce(args) => produce::run(&args),
         Command::Consume(args) => consume::run(&args),
         Command::Recover(args) => recover::run(&args),
+        Command::Acl(command) => exit_status(block_on(acl::run(&command))),
+        Command::User(command) => exit_status(block_on(user::run(&command))),
+        Command::Quota(command) => exit_status(block_on(quota::run(&command))),
+        Command::Config(command) => exit_status(block_on(broker_config::run(&command))),
+        Command::Voter(command) => exit_status(block_on(voter::run(&command))),
+        Command::Transaction(command) => exit_status(block_on(transaction::run(&command))),
+        Command::Bench(args) => exit_status(block_on(bench::run(&args))),
+        Command::Dump(args) => exit_status(dump::run(&args)),
+        Command::Completions { shell } => {
+            // The generator panics if it cannot write.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "seedlog", &mut script);
+            exit_status(io::stdout().write_all(&script).map_err(Into::into))
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]

@@ -59,3 +59,7 @@ pub(super) fn print_table<const N: usize>(
 pub(super) fn cell(value: Option<impl Display>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
 }
+
+pub(super) fn records(count: u64) -> String {
+    format!("{count} record{}", if count == 1 { "" } else { "s" })
+}

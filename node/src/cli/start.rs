@@ -1,29 +1,82 @@
 //! `seedlog start`: a broker with Kafka's configuration file.
 
-use std::{fmt::Display, process::ExitCode};
+use std::{fmt::Display, process::ExitCode, sync::mpsc, thread, time::Duration};
+
+use seedlog_core::broker::Broker;
+use tokio::sync::oneshot;
 
 use super::{
     StartArgs,
     output::{complain, remark},
 };
 use crate::{
-    config::{NodeConfig, ignored_variables},
+    config::{NodeConfig, SettingsError, ignored_variables},
     logging,
     node::{self, StartError},
     shard::{Exit, Stop},
+    signals::SignalRelay,
 };
 
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(super) fn run(args: &StartArgs) -> ExitCode {
-    let loaded = match &args.config {
+    let mut config = match load(args) {
+        Ok(config) => config,
+        Err(error) => return refused(error),
+    };
+    start_logging();
+    if !config.may_become_initial_voter() {
+        return exit_code(node::run(&config, Broker::new, Stop::Signals));
+    }
+    let relay = match SignalRelay::start() {
+        Ok(relay) => relay,
+        Err(error) => {
+            complain(error);
+            return ExitCode::FAILURE;
+        }
+    };
+    while let Some(stop) = relay.subscribe() {
+        let (killed, has_resolved) = watch_first_server(config.clone());
+        let ended =
+            node::run_unless_killed(&config, Broker::new, Stop::Channel(stop), Some(killed));
+        if !matches!(ended, Ok(Exit::Forced)) || has_resolved.try_recv().is_err() {
+            return exit_code(ended);
+        }
+        tracing::info!(
+            "the first of controller.quorum.bootstrap.servers now resolves to this node; starting again"
+        );
+        config = match load(args) {
+            Ok(config) => config,
+            Err(error) => return refused(error),
+        };
+    }
+    ExitCode::SUCCESS
+}
+
+fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
+    match &args.config {
         Some(file) => NodeConfig::load(file, &args.overrides)
             .and_then(NodeConfig::check_ignored_variables)
             .map(without_environment),
         None => NodeConfig::from_environment(&args.overrides),
-    };
-    match loaded {
-        Ok(config) => run_node(&config),
-        Err(error) => refused(error),
     }
+}
+
+/// Kills a node that has found no cluster when it turns out to be the one that must bootstrap it. The second channel tells why.
+fn watch_first_server(config: NodeConfig) -> (oneshot::Receiver<()>, mpsc::Receiver<()>) {
+    let ((kill, killed), (report, has_resolved)) = (oneshot::channel(), mpsc::channel());
+    thread::spawn(move || {
+        while config.may_become_initial_voter() {
+            thread::sleep(LOOKUP_INTERVAL);
+            if config.is_first_server() && config.may_become_initial_voter() {
+                let _node_has_ended = report.send(());
+                return;
+            }
+        }
+        // Dropping it would kill the node.
+        std::mem::forget(kill);
+    });
+    (killed, has_resolved)
 }
 
 /// Adds a warning that names the `KAFKA_*` variables, if there are any.
@@ -34,10 +87,13 @@ pub(super) fn without_environment(mut config: NodeConfig) -> NodeConfig {
 
 /// Runs a node until it ends.
 pub(super) fn run_node(config: &NodeConfig) -> ExitCode {
+    start_logging();
+    exit_code(node::run(config, Broker::new, Stop::Signals))
+}
+
+fn start_logging() {
     logging::end_on_panic();
     logging::start();
-    let ended = node::run(config, seedlog_core::broker::Broker::new, Stop::Signals);
-    exit_code(ended)
 }
 
 /// Says why the settings do not do.

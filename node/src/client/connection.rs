@@ -1,6 +1,6 @@
 //! One connection of a client: a task that reads and a task that writes.
 
-use std::{convert::Infallible, io};
+use std::{convert::Infallible, io, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog_core::{
@@ -11,10 +11,12 @@ use seedlog_core::{
 use tokio::{sync::mpsc, task::JoinHandle};
 
 use super::{transport::Transport, unsent::Frame};
-use crate::tls::{Connector, is_rejection, rejection};
+use crate::{
+    oidc::TokenSource,
+    tls::{Connector, is_rejection, rejection},
+};
 
 /// What a connection reports.
-#[derive(Debug)]
 pub(super) enum News {
     Input(ClientInput),
     CannotConnect {
@@ -22,6 +24,7 @@ pub(super) enum News {
         to: Address,
         error: io::Error,
     },
+    Token(Arc<TokenSource>, io::Result<String>),
 }
 
 /// A connection; it ends when this is dropped.

@@ -8,7 +8,7 @@ mod tests;
 mod transport;
 mod unsent;
 
-use std::{collections::BTreeMap, io, time::Duration};
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 pub use seedlog_client::{
     Admin, Client, Consumer, Delivery, Error, ErrorCode, Message, Producer, Record, Result, Topic,
@@ -25,10 +25,13 @@ use tokio::{sync::mpsc, time};
 use self::connection::{Connection, News};
 pub use self::runtime::{connect, connect_with};
 pub use self::security::{ClientSecurity, SecurityError};
+pub(crate) use self::transport::Transport;
 pub use self::unsent::Unsent;
 use crate::{
-    Clock, sys,
-    tls::{Connector, rejection},
+    Clock,
+    oidc::TokenSource,
+    sys,
+    tls::{Connector, is_rejection, rejection},
 };
 
 /// What a driven client tells.
@@ -50,6 +53,10 @@ pub enum Happening<E> {
 pub struct Driver<M> {
     machine: Authenticated<M>,
     tls: Option<Connector>,
+    /// `None` without OAUTHBEARER, and while a token is being fetched.
+    tokens: Option<Arc<TokenSource>>,
+    /// The issuer was unavailable, so the failure of the last login is no rejection.
+    lacks_token: bool,
     clock: Clock,
     connections: BTreeMap<ConnectionId, Connection>,
     news: mpsc::Receiver<News>,
@@ -79,6 +86,8 @@ impl<M: ClientMachine> Driver<M> {
         Self {
             machine: Authenticated::new(machine, security.login.clone(), seed),
             tls: security.tls.clone(),
+            tokens: security.tokens.clone(),
+            lacks_token: false,
             clock: Clock::start(),
             connections: BTreeMap::new(),
             news,
@@ -117,11 +126,13 @@ impl<M: ClientMachine> Driver<M> {
                 }
             }
             if let Some((to, reason)) = self.machine.poll_failure() {
-                return Happening::CannotConnect {
-                    to,
-                    error: rejection(reason),
+                let error = match std::mem::take(&mut self.lacks_token) {
+                    true => io::Error::other(reason),
+                    false => rejection(reason),
                 };
+                return Happening::CannotConnect { to, error };
             }
+            self.fetch_token();
             let sleep = self.sleep();
             let before = self.clock.instant();
             let input = tokio::select! {
@@ -133,6 +144,10 @@ impl<M: ClientMachine> Driver<M> {
                         let input = ClientInput::ConnectFailed { connection };
                         self.machine.handle(self.clock.now(), input);
                         return Happening::CannotConnect { to, error };
+                    }
+                    Some(News::Token(source, token)) => {
+                        self.on_token(source, token);
+                        continue;
                     }
                     // This side keeps a sender, so the channel never closes.
                     None => ClientInput::Timeout,
@@ -171,6 +186,25 @@ impl<M: ClientMachine> Driver<M> {
             () = self.unsent.rests(patience) => {}
         }
         self.unsent.bytes()
+    }
+
+    fn fetch_token(&mut self) {
+        if let Some(source) = self.tokens.take_if(|_| self.machine.wants_token()) {
+            let reporter = self.reporter.clone();
+            tokio::spawn(async move {
+                let token = source.token().await;
+                let _driver_is_gone = reporter.send(News::Token(source, token)).await;
+            });
+        }
+    }
+
+    fn on_token(&mut self, source: Arc<TokenSource>, token: io::Result<String>) {
+        self.tokens = Some(source);
+        self.lacks_token =
+            self.machine.wants_token() && token.as_ref().is_err_and(|error| !is_rejection(error));
+        let token = token.map_err(|error| error.to_string());
+        self.machine
+            .on_token(token.as_deref().map_err(String::as_str));
     }
 
     fn sleep(&self) -> Duration {

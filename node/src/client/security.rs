@@ -1,14 +1,15 @@
 //! A client's TLS and SASL settings, with the property names of Kafka's Java client.
 
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 use seedlog_core::{
-    config::{OverrideMap, parse_properties},
+    config::{OverrideMap, broker_key, parse_properties},
     security::{Login, SecurityProtocol},
 };
 
 use crate::{
     config::read_text,
+    oidc::TokenSource,
     tls::{self, Connector},
 };
 
@@ -19,6 +20,7 @@ const SETTINGS: [&str; 3] = ["security.protocol", "sasl.mechanism", "sasl.jaas.c
 pub struct ClientSecurity {
     pub(super) tls: Option<Connector>,
     pub(super) login: Option<Login>,
+    pub(super) tokens: Option<Arc<TokenSource>>,
     ignored: Vec<String>,
 }
 
@@ -32,6 +34,7 @@ impl ClientSecurity {
         Self {
             tls,
             login,
+            tokens: None,
             ignored: Vec::new(),
         }
     }
@@ -52,7 +55,7 @@ impl ClientSecurity {
         )
     }
 
-    /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config` and `ssl.*`, and loads the stores that they name.
+    /// Reads `security.protocol`, `sasl.mechanism`, `sasl.jaas.config`, `sasl.oauthbearer.*` and `ssl.*`, and loads the stores that they name.
     ///
     /// # Errors
     /// If one of them is invalid or unreadable, or another security property is set.
@@ -77,11 +80,15 @@ impl ClientSecurity {
         let protocol = protocol
             .ok_or("security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")?;
         let mut security = Self::default();
-        for name in properties.keys() {
+        for (name, value) in properties {
             let is_used = match name.split_once('.') {
                 Some(("security", _)) => true,
                 Some(("ssl" | "sasl", _)) if get("security.protocol").is_none() => {
                     return Err(format!("{name} is set, but security.protocol is not"));
+                }
+                // These tune Java's background refresh of tokens.
+                Some(("sasl", rest)) if rest.starts_with("login.") && !rest.ends_with(".class") => {
+                    false
                 }
                 Some(("ssl", _)) => protocol.uses_tls(),
                 Some(("sasl", _)) => protocol.uses_sasl(),
@@ -92,7 +99,9 @@ impl ClientSecurity {
             } else if !SETTINGS
                 .iter()
                 .chain(&tls::SETTINGS)
+                .chain(&TokenSource::SETTINGS)
                 .any(|known| known == name)
+                && !broker_key(name).is_some_and(|key| key.is_built_in_class(value.trim()))
             {
                 return Err(format!(
                     "{name} is not supported; the property names are those of Kafka's Java client"
@@ -102,7 +111,10 @@ impl ClientSecurity {
         if protocol.uses_tls() {
             security.tls = Some(Connector::load(properties, "")?);
         }
-        if protocol.uses_sasl() {
+        if protocol.uses_sasl() && get("sasl.mechanism") == Some("OAUTHBEARER") {
+            let (tokens, login) = TokenSource::load(properties)?;
+            (security.tokens, security.login) = (Some(Arc::new(tokens)), Some(login));
+        } else if protocol.uses_sasl() {
             let (mechanism, jaas) = get("sasl.mechanism")
                 .zip(get("sasl.jaas.config"))
                 .ok_or("SASL needs sasl.mechanism and sasl.jaas.config")?;

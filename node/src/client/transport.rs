@@ -12,20 +12,19 @@ use seedlog_core::client::Address;
 use tokio::{io::Interest, net::TcpStream};
 
 use crate::{
-    sys,
+    resolver, sys,
     tls::{Connector, Tls},
 };
 
-pub(super) struct Transport {
+pub(crate) struct Transport {
     socket: TcpStream,
     /// Never contended; the lock lets the task move between threads.
     tls: Option<Mutex<Box<Tls>>>,
 }
 
 impl Transport {
-    pub(super) async fn connect(to: &Address, tls: Option<Connector>) -> io::Result<Self> {
-        let socket = TcpStream::connect((&*to.host, to.port)).await?;
-        socket.set_nodelay(true)?;
+    pub(crate) async fn connect(to: &Address, tls: Option<Connector>) -> io::Result<Self> {
+        let socket = resolver::connect(&to.host, to.port).await?;
         let tls = match tls {
             Some(connector) => Some(Mutex::new(connector.connect(&socket, &to.host).await?)),
             None => None,
@@ -34,7 +33,7 @@ impl Transport {
     }
 
     /// Reads at least one byte.
-    pub(super) async fn read(&self, target: &mut impl BufMut) -> io::Result<()> {
+    pub(crate) async fn read(&self, target: &mut impl BufMut) -> io::Result<()> {
         let count = match &self.tls {
             Some(tls) => {
                 poll_fn(|context| lock(tls).poll_read(&self.socket, context, target)).await?
@@ -51,7 +50,7 @@ impl Transport {
         Ok(())
     }
 
-    pub(super) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         let write = || match &self.tls {
             Some(tls) => lock(tls).write(&self.socket, &[IoSlice::new(bytes)]),
             None => sys::send(&self.socket, &[IoSlice::new(bytes)], false),

@@ -1,6 +1,8 @@
 //! Which address to tell clients when a listener is open on all of them.
 
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
+
+use dns_lookup::{AddrInfoHints, getaddrinfo};
 
 use super::listeners::unbracketed;
 
@@ -12,19 +14,30 @@ pub(super) fn is_wildcard(host: &str) -> bool {
             .is_ok_and(|address| address.to_canonical().is_unspecified())
 }
 
-/// Chooses a host by which this machine can be reached: its own name if the name can be resolved, as Kafka does, else the
+/// Chooses a host by which this machine can be reached: its canonical name if its name can be resolved, as Kafka does, else the
 /// address it uses towards others, else itself only.
 pub(super) fn reachable_host() -> String {
     let uname = rustix::system::uname();
-    let name = uname.nodename().to_string_lossy();
-    if !name.is_empty()
-        && (name.as_ref(), 0)
-            .to_socket_addrs()
-            .is_ok_and(|mut found| found.next().is_some())
-    {
-        return name.into_owned();
-    }
-    outward_address().map_or_else(|| "localhost".to_owned(), |address| address.to_string())
+    canonical_name(&uname.nodename().to_string_lossy())
+        .or_else(|| Some(outward_address()?.to_string()))
+        .unwrap_or_else(|| "localhost".to_owned())
+}
+
+fn canonical_name(name: &str) -> Option<String> {
+    const AI_CANONNAME: i32 = 2;
+    let hints = AddrInfoHints {
+        flags: AI_CANONNAME,
+        ..AddrInfoHints::default()
+    };
+    let first = getaddrinfo(Some(name), None, Some(hints))
+        .ok()?
+        .next()?
+        .ok()?;
+    // A hosts file may list the name as an alias of localhost.
+    let canonical = first
+        .canonname
+        .filter(|it| !it.starts_with("localhost") && !it.is_empty());
+    Some(canonical.unwrap_or_else(|| name.to_owned()))
 }
 
 /// Asks the routing table which address a packet to the outside would carry; none is sent.

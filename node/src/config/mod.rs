@@ -14,6 +14,7 @@ use std::{
 
 use seedlog_core::{
     broker::{BrokerConfig, Listener, Voter},
+    client::Address,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     ids::NodeId,
     planted::PlantedSet,
@@ -223,15 +224,39 @@ impl NodeConfig {
                 kind: listener.kind,
             }
         });
+        let listeners: Vec<Listener> = listeners.collect();
         BrokerConfig {
             node_id: self.node_id,
-            listeners: listeners.collect(),
+            properties: self.with_bound_ports(bound, &listeners),
+            listeners,
             voters: self.voters.clone(),
             rack: self.rack.clone(),
             log_dirs: u16::try_from(self.log_dirs.len()).unwrap_or(u16::MAX),
-            properties: self.properties.clone(),
             planted: PlantedSet::default(),
         }
+    }
+
+    /// Returns the properties with the addresses in use, if the system chose a port. DescribeConfigs reports them.
+    fn with_bound_ports(&self, bound: &[TcpListener], advertised: &[Listener]) -> OverrideMap {
+        let mut properties = self.properties.clone();
+        let given = properties.get("listeners").map_or("", String::as_str);
+        if bound.is_empty() || !items(given).any(|item| item.ends_with(":0")) {
+            return properties;
+        }
+        let own = self.listeners.iter().zip(bound).map(|(listener, socket)| {
+            let port = socket.local_addr().map_or(0, |address| address.port());
+            format!("{}://{}:{port}", listener.name, listener.host)
+        });
+        let advertised = advertised.iter().map(|listener| {
+            let address = Address::new(&listener.advertised_host, listener.advertised_port);
+            format!("{}://{address}", listener.name)
+        });
+        properties.insert("listeners".to_owned(), own.collect::<Vec<_>>().join(","));
+        properties.insert(
+            "advertised.listeners".to_owned(),
+            advertised.collect::<Vec<_>>().join(","),
+        );
+        properties
     }
 
     /// Makes this node one voter of several that are known only once all are bound.

@@ -1,17 +1,21 @@
 //! Who this node is, what it does, and who votes.
 
 use std::{
+    fs, io,
     net::{IpAddr, ToSocketAddrs, UdpSocket},
     path::PathBuf,
 };
 
 use seedlog_core::{
-    broker::Voter, client::Address, config::StaticConfig, ids::NodeId,
-    logdir::files::META_PROPERTIES,
+    broker::Voter,
+    client::Address,
+    config::StaticConfig,
+    ids::NodeId,
+    logdir::files::{META_PROPERTIES, MetaProperties},
 };
 
 use super::{
-    ListenerConfig, Problems, items,
+    ListenerConfig, NodeConfig, Problems, items,
     listeners::{split_host_port, unbracketed},
 };
 
@@ -122,10 +126,7 @@ pub(super) fn initial_voter(
     let is_first = is_here(first, listeners);
     if is_first && let Some(addresses) = shared_addresses(first, listeners) {
         // A member of a cluster has its voters in its metadata log.
-        if !log_dirs
-            .iter()
-            .any(|dir| dir.join(META_PROPERTIES).exists())
-        {
+        if !has_joined(log_dirs) {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
             problems.add(format!(
                 "controller.quorum.bootstrap.servers: {first} resolves to several nodes ({}), each of which would bootstrap \
@@ -148,6 +149,33 @@ pub(super) fn initial_voter(
         problems.add(format!("controller.quorum.bootstrap.servers: {error}"));
     }
     is_first.then(|| alone(node_id))
+}
+
+impl NodeConfig {
+    /// Returns whether this is a controller that has yet to find its cluster. It would bootstrap one if the first of
+    /// `controller.quorum.bootstrap.servers` came to resolve to it.
+    pub(crate) fn may_become_initial_voter(&self) -> bool {
+        self.voters.is_empty()
+            && self.listeners.iter().any(ListenerConfig::is_controller)
+            && !has_joined(&self.log_dirs)
+    }
+
+    /// Resolves the first bootstrap server again. Blocks.
+    pub(crate) fn is_first_server(&self) -> bool {
+        let servers = self.properties.get("controller.quorum.bootstrap.servers");
+        let first = items(servers.map_or("", String::as_str)).min();
+        first.is_some_and(|first| is_here(first, &self.listeners))
+    }
+}
+
+/// A node writes `meta.properties` at its first start, and adds the cluster id once it has a cluster.
+fn has_joined(log_dirs: &[PathBuf]) -> bool {
+    log_dirs
+        .iter()
+        .any(|dir| match fs::read(dir.join(META_PROPERTIES)) {
+            Ok(bytes) => !MetaProperties::parse(&bytes).is_ok_and(|meta| meta.cluster_id.is_none()),
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        })
 }
 
 /// Returns whether an address is that of a controller listener of this node.

@@ -119,7 +119,7 @@ pub fn log(event: &Event) {
         Event::MetadataChanged(change) => metadata::log(change),
         Event::SettingOverridden(name) => tracing::warn!(
             config = name,
-            "static setting has no effect: a dynamic broker config overrides it; change that with kafka-configs"
+            "static setting has no effect: a dynamic broker config overrides it; change that with `seedlog config`"
         ),
         Event::FlushIntervalElapsed(partition) => tracing::trace!(%partition, "flush.ms elapsed"),
         Event::ConfigWithoutEffect { topic, name } => tracing::warn!(
@@ -378,6 +378,9 @@ pub fn log(event: &Event) {
             listener,
             reason,
         } => tracing::warn!(%peer, listener, reason, "authentication failed"),
+        Event::TokenKeysWanted { listener } => {
+            tracing::debug!(listener, "a token has an unknown key")
+        }
         Event::PeerLoginFailed { node, reason } => {
             tracing::error!(%node, reason, "cannot authenticate to node; retrying")
         }

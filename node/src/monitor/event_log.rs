@@ -1,6 +1,9 @@
 //! Limits the log lines of events that come in bursts, such as one per partition of a failed broker.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use seedlog_core::{
     event::{Event, MetadataChange},
@@ -107,6 +110,25 @@ impl EventLog {
             }
         }
     }
+}
+
+/// Process-wide, like the log itself.
+static IS_CLUSTER_STOPPING: AtomicBool = AtomicBool::new(false);
+
+/// Declares that every node of the cluster runs in this process and is shutting down.
+pub(crate) fn expect_outage() {
+    IS_CLUSTER_STOPPING.store(true, Ordering::Relaxed);
+}
+
+/// Whether the event only follows from the shutdown of the whole cluster.
+pub(super) fn is_expected(event: &Event) -> bool {
+    matches!(
+        event,
+        Event::MetadataChanged(_)
+            | Event::IsrChanging { .. }
+            | Event::IsrRefused { .. }
+            | Event::QuorumWarning { .. }
+    ) && IS_CLUSTER_STOPPING.load(Ordering::Relaxed)
 }
 
 impl Drop for EventLog {

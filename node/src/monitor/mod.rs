@@ -15,6 +15,7 @@ use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
 use seedlog_core::{broker::Status, event::Event, ids::ConnectionId, time::Instant};
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::event_log::expect_outage;
 use self::{
     event_log::EventLog,
     meters::{Meters, Recorder},
@@ -70,6 +71,9 @@ impl Monitor {
         let kind = event_log::kind(event);
         if let (Some(recorder), Some(kind)) = (&self.recorder, kind) {
             recorder.on_event(kind);
+        }
+        if event_log::is_expected(event) {
+            return;
         }
         if self
             .log

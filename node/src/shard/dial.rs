@@ -18,6 +18,7 @@ use tokio::{
 use super::{Shard, connection::Connection};
 use crate::{
     machine::Machine,
+    resolver,
     tls::{Connector, Tls},
 };
 
@@ -72,8 +73,7 @@ async fn connect<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>, order: Orde
 }
 
 async fn open(order: &Order) -> io::Result<(TcpStream, Option<Box<Tls>>)> {
-    let stream = TcpStream::connect((order.host.as_str(), order.port)).await?;
-    stream.set_nodelay(true)?;
+    let stream = resolver::connect(&order.host, order.port).await?;
     let tls = match &order.tls {
         Some(connector) => Some(connector.connect(&stream, &order.host).await?),
         None => None,

@@ -446,6 +446,10 @@ impl<M: Machine> Shard<M> {
         if let Event::ConnectionEvicted { connection, .. } = event {
             self.remove_connection(*connection);
         }
+        if let Event::TokenKeysWanted { listener } = event {
+            let issuers = self.security.issuers().iter();
+            issuers.for_each(|(_, issuer)| issuer.refresh_for(listener));
+        }
         if *event == Event::Ready {
             self.files.begin_service();
         }

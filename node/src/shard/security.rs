@@ -1,4 +1,4 @@
-//! The shard's part in security: TLS handshakes, the deadline for SASL, and certificate reloads.
+//! The shard's part in security: TLS handshakes, the deadline for SASL, and reloads of certificates and token keys.
 
 use std::{cell::RefCell, io, net::SocketAddr, rc::Rc, time::Duration};
 
@@ -6,7 +6,7 @@ use seedlog_core::ids::ConnectionId;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    task::spawn_blocking,
+    task::{spawn_blocking, spawn_local},
     time::{sleep, timeout},
 };
 
@@ -61,6 +61,20 @@ pub(super) async fn reload_certificates<M: Machine>(shard: Rc<RefCell<Shard<M>>>
         {
             return;
         }
+    }
+}
+
+/// Starts one task for each OAUTHBEARER listener, which gives the broker its issuer's keys.
+pub(super) fn follow_issuers<M: Machine + 'static>(shard: &Rc<RefCell<Shard<M>>>) {
+    for (listener, issuer) in shard.borrow().security.issuers().iter().cloned() {
+        let shard = Rc::clone(shard);
+        let apply = move |keys| {
+            let shard = &mut *shard.borrow_mut();
+            if let Some(broker) = shard.machine.as_broker() {
+                broker.set_token_keys(shard.clock.instant(), listener, keys);
+            }
+        };
+        spawn_local(async move { issuer.follow(apply).await });
     }
 }
 

@@ -19,7 +19,11 @@ use tokio::{
 };
 
 use super::{
-    Shard, accept::accept, dial::dial, monitoring::serve_queries, security::reload_certificates,
+    Shard,
+    accept::accept,
+    dial::dial,
+    monitoring::serve_queries,
+    security::{follow_issuers, reload_certificates},
 };
 use crate::{files::Done, machine::Machine, signals::StopSignals};
 
@@ -66,6 +70,7 @@ pub(super) async fn run<M: Machine + 'static>(
     spawn_local(put_off(Rc::clone(&shard)));
     spawn_local(dial(Rc::clone(&shard)));
     spawn_local(reload_certificates(Rc::clone(&shard)));
+    follow_issuers(&shard);
     spawn_local(sweep(Rc::clone(&shard)));
     spawn_local(serve_queries(Rc::clone(&shard)));
     shard.borrow_mut().start_monitoring();

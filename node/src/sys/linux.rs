@@ -26,7 +26,7 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     match retry_on_intr(|| preadv2(file, slices, at, ReadWriteFlags::NOWAIT)) {
         Ok(count) => Ok(count == bytes.len()),
         // Some file systems, such as overlayfs, cannot tell whether a read would block.
-        Err(Errno::AGAIN | Errno::OPNOTSUPP | Errno::NOSYS) => Ok(false),
+        Err(errno) if errno == Errno::AGAIN || is_unsupported(errno) => Ok(false),
         Err(errno) => Err(errno.into()),
     }
 }
@@ -78,8 +78,16 @@ pub(super) fn send(
 pub(super) fn send_file(
     socket: BorrowedFd<'_>,
     file: &File,
-    mut at: u64,
+    at: u64,
     len: usize,
 ) -> io::Result<usize> {
-    Ok(sendfile(socket, file, Some(&mut at), len)?)
+    match sendfile(socket, file, Some(&mut { at }), len) {
+        Err(errno) if is_unsupported(errno) => super::posix::send_file(socket, file, at, len),
+        sent => Ok(sent?),
+    }
+}
+
+/// A file system lacks the call, as eCryptfs lacks `sendfile`, or a seccomp filter forbids it.
+fn is_unsupported(errno: Errno) -> bool {
+    [Errno::INVAL, Errno::NOSYS, Errno::OPNOTSUPP, Errno::PERM].contains(&errno)
 }

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use rustls::{
-    ClientConfig, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
+    ClientConfig, InconsistentKeys, ServerConfig, SupportedCipherSuite, SupportedProtocolVersion,
     client::Resumption,
     crypto::{CryptoProvider, ring},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
+    sign::{CertifiedKey, SingleCertAndKey},
     version::{TLS12, TLS13},
 };
+use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 
 use super::{
-    stores::Sources,
+    stores::{Identity, Sources},
     stream::explain,
     trust::Trust,
     verifier::{BrokerVerifier, ClientVerifier},
@@ -29,21 +31,33 @@ pub(super) fn server(sources: &Sources) -> Result<ServerConfig, String> {
             Arc::new(ClientVerifier::new(trust, &provider, mode != "requested")?)
         }
     };
-    let (chain, key) = sources.identity()?.ok_or(
+    let identity = sources.identity()?.ok_or(
         "TLS needs ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
     )?;
+    let certified = certified_key(identity, &provider)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(sources)?)
         .map_err(|_| NO_COMBINATION)?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)
-        .map_err(unusable_key_store)?;
+        .with_cert_resolver(certified);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)
 }
 
 pub(super) fn client(sources: &Sources) -> Result<ClientConfig, String> {
+    client_with(sources, Trust::system)
+}
+
+/// Like [`client`], but without a trust store it rejects every server.
+pub(super) fn client_trusting_nobody(sources: &Sources) -> Result<ClientConfig, String> {
+    client_with(sources, || Ok(Trust::empty()))
+}
+
+fn client_with(
+    sources: &Sources,
+    default_trust: fn() -> Result<Trust, String>,
+) -> Result<ClientConfig, String> {
     let provider = provider(sources)?;
     let checks_host = match sources
         .settings
@@ -57,19 +71,17 @@ pub(super) fn client(sources: &Sources) -> Result<ClientConfig, String> {
         _ => true,
     };
     let verifier = BrokerVerifier {
-        trust: sources.trust()?.unwrap_or_else(Trust::system),
+        trust: sources.trust()?.map_or_else(default_trust, Ok)?,
         algorithms: provider.signature_verification_algorithms,
         checks_host,
     };
-    let builder = ClientConfig::builder_with_provider(provider)
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions(sources)?)
         .map_err(|_| NO_COMBINATION)?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match sources.identity()? {
-        Some((chain, key)) => builder
-            .with_client_auth_cert(chain, key)
-            .map_err(unusable_key_store)?,
+        Some(identity) => builder.with_client_cert_resolver(certified_key(identity, &provider)?),
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();
@@ -79,8 +91,26 @@ pub(super) fn client(sources: &Sources) -> Result<ClientConfig, String> {
 const NO_COMBINATION: &str =
     "no suite in ssl.cipher.suites fits a version in ssl.enabled.protocols";
 
-fn unusable_key_store(error: rustls::Error) -> String {
-    format!("the key store is unusable: {}", explain(&error))
+/// Checks that the key is the certificate's. rustls would do that too, but cannot parse X.509 v1, which Java and OpenSSL accept.
+fn certified_key(
+    (chain, key): Identity,
+    provider: &CryptoProvider,
+) -> Result<Arc<SingleCertAndKey>, String> {
+    let unusable = |reason: String| format!("the key store is unusable: {reason}");
+    let key = provider
+        .key_provider
+        .load_private_key(key)
+        .map_err(|error| unusable(explain(&error)))?;
+    let first = chain.first().map_or(&[][..], |first| first);
+    let (_, certificate) =
+        X509Certificate::from_der(first).map_err(|error| unusable(error.to_string()))?;
+    if key
+        .public_key()
+        .is_some_and(|own| *own != *certificate.public_key().raw)
+    {
+        return Err(unusable(explain(&InconsistentKeys::KeyMismatch.into())));
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
 fn lists(list: &str, name: &str) -> bool {

@@ -12,11 +12,14 @@ use seedlog_core::{
     broker::BrokerConfig,
     config::OverrideMap,
     protocol::Listener,
-    security::{SecurityProtocol, listener_setting},
+    security::{SecurityProtocol, listener_setting, uses_bearer_tokens},
 };
 use tokio::{net::TcpStream, sync::Semaphore};
 
-use super::{Tls, configs, principal::MappingRules, rejection, stores::Sources};
+use super::{
+    Tls, configs, principal::MappingRules, rejection, stores::Sources, trust::NO_SYSTEM_CA,
+};
+use crate::oidc::Issuer;
 
 /// Per listener, so that a storm of clients delays no handshake between nodes.
 const HANDSHAKE_THREADS: usize = 2;
@@ -160,6 +163,8 @@ pub(crate) struct NodeSecurity {
     listeners: Vec<(SecurityProtocol, Option<Arc<Acceptor>>)>,
     to_brokers: Option<Connector>,
     to_controllers: Option<Connector>,
+    /// By listener index.
+    issuers: Vec<(usize, Arc<Issuer>)>,
 }
 
 impl NodeSecurity {
@@ -178,26 +183,45 @@ impl NodeSecurity {
                 .transpose()
         }
         let mut security = Self::default();
-        for listener in &config.listeners {
+        for (index, listener) in config.listeners.iter().enumerate() {
+            if uses_bearer_tokens(&config.properties, &listener.name) {
+                let issuer = Issuer::load(&config.properties, &listener.name)
+                    .map_err(|error| format!("listener {}: {error}", listener.name))?;
+                security.issuers.push((index, Arc::new(issuer)));
+            }
             let acceptor = for_tls(config, &listener.name, Acceptor::load)?.map(Arc::new);
             security.listeners.push((
                 SecurityProtocol::of_listener(&config.properties, &listener.name),
                 acceptor,
             ));
         }
+        let connector = |listener: &str| match for_tls(config, listener, Connector::load) {
+            // The only voter may never have a peer, so it starts, and trusts none.
+            Err(error) if config.is_alone() && error.ends_with(NO_SYSTEM_CA) => {
+                for_tls(config, listener, |properties, listener| {
+                    Reloading::load(
+                        properties.clone(),
+                        listener,
+                        configs::client_trusting_nobody,
+                    )
+                    .map(|config| Connector(Arc::new(config)))
+                })
+            }
+            loaded => loaded,
+        };
         if config.is_broker() {
-            security.to_brokers = for_tls(config, config.inter_broker_listener(), Connector::load)?;
+            security.to_brokers = connector(config.inter_broker_listener())?;
         }
-        security.to_controllers = for_tls(
-            config,
-            config.dialled_controller_listener(),
-            Connector::load,
-        )?;
+        security.to_controllers = connector(config.dialled_controller_listener())?;
         Ok(security)
     }
 
     pub(crate) fn acceptor(&self, listener: u16) -> Option<Arc<Acceptor>> {
         self.listeners.get(usize::from(listener))?.1.clone()
+    }
+
+    pub(crate) fn issuers(&self) -> &[(usize, Arc<Issuer>)] {
+        &self.issuers
     }
 
     pub(crate) fn uses_sasl(&self, listener: u16) -> bool {

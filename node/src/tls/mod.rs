@@ -2,6 +2,7 @@
 
 mod configs;
 mod contexts;
+mod legacy_keys;
 mod principal;
 mod stores;
 mod stream;

@@ -6,7 +6,7 @@ use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, error::Error as 
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 
-use super::trust::Trust;
+use super::{legacy_keys, trust::Trust};
 
 /// The settings that both sides of a connection read.
 pub(crate) const SETTINGS: [&str; 15] = [
@@ -220,9 +220,11 @@ fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'stat
     let password =
         password.ok_or("the private key is encrypted, but ssl.key.password is not set")?;
     let encrypted = EncryptedPrivateKeyInfoRef::try_from(key.secret_der()).ok();
-    let decrypted = encrypted.and_then(|encrypted| encrypted.decrypt(password).ok()).ok_or(
+    let decrypted =
+        encrypted.and_then(|encrypted| Some(encrypted.decrypt(password).ok()?.as_bytes().to_vec()));
+    let decrypted = decrypted.or_else(|| legacy_keys::decrypt(key.secret_der(), password)).ok_or(
         "ssl.key.password does not decrypt the private key; if it is correct, re-encrypt the key with: \
          openssl pkcs8 -topk8 -v2 aes-256-cbc -in OLD -out NEW",
     )?;
-    Ok(PrivatePkcs8KeyDer::from(decrypted.as_bytes().to_vec()).into())
+    Ok(PrivatePkcs8KeyDer::from(decrypted).into())
 }

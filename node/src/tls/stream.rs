@@ -264,7 +264,8 @@ pub(super) fn explain(error: &Error) -> String {
     let hints = [
         (
             "UnsupportedCertVersion",
-            "issue an X.509 v3 certificate, for example by adding a subjectAltName",
+            "reissue it as X.509 v3 with: openssl x509 -x509toreq -in OLD -key OWN_KEY | openssl req -x509 -in /dev/stdin \
+             -CA CA_CERTIFICATE -CAkey CA_KEY -days 365 -addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:HOST -out NEW",
         ),
         (
             "CaUsedAsEndEntity",

@@ -11,6 +11,9 @@ use x509_parser::{
     prelude::FromDer as _, x509::X509Version,
 };
 
+pub(super) const NO_SYSTEM_CA: &str =
+    "the system has no CA certificates; install them, or set ssl.truststore.location";
+
 /// The side of a connection that presents a certificate.
 #[derive(Clone, Copy)]
 pub(super) enum Side {
@@ -66,11 +69,21 @@ impl Trust {
         })
     }
 
-    pub(super) fn system() -> Self {
+    pub(super) fn system() -> Result<Self, String> {
         let mut authorities = RootCertStore::empty();
         authorities.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Self {
+        if authorities.is_empty() {
+            return Err(NO_SYSTEM_CA.to_owned());
+        }
+        Ok(Self {
             authorities,
+            ..Self::empty()
+        })
+    }
+
+    pub(super) fn empty() -> Self {
+        Self {
+            authorities: RootCertStore::empty(),
             peers: Vec::new(),
             subjects: Vec::new(),
         }

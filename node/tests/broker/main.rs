@@ -6,6 +6,7 @@
 )]
 
 mod access;
+mod bearer_tokens;
 mod compaction;
 mod configuration;
 mod driver;

@@ -5,6 +5,7 @@
     reason = "what these helpers cannot get is the failure of the test that asked"
 )]
 
+mod conveniences;
 mod failover;
 mod groups;
 mod healing;

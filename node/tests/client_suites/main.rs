@@ -29,7 +29,7 @@ fn main() -> ExitCode {
             .join(&cases[0].cluster);
         let file = paths::workspace().join("node/tests/client_suites/server.properties");
         let settings = fs::read_to_string(file).expect("the file is in the repository");
-        let settings = settings + cases[0].broker_settings();
+        let settings = settings + &cases[0].broker_settings();
         let mut trio = Trio::with(&work, 9000, None, &settings);
         match &kafka {
             Some(distribution) => trio.start_kafka(distribution),

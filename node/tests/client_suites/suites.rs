@@ -5,6 +5,12 @@ use std::{
     fs::{self, File},
     path::Path,
     process::{Command, Stdio},
+    sync::LazyLock,
+};
+
+use seedlog_test_support::{
+    issuer::{Issuer, Key},
+    security::PASSWORD,
 };
 
 /// librdkafka's name for a cluster with `auto.create.topics.enable=false`.
@@ -17,6 +23,28 @@ const SASL_BROKER: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTE
     listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_client=test;\n\
     seedlog.scram.initial.users=SCRAM-SHA-256=[name=client,password=test]\n";
 const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.username=client\nsasl.password=test\n";
+
+/// A cluster whose clients log in with tokens.
+const OIDC: &str = "oidc";
+/// librdkafka's OAUTHBEARER subtests, by a part of their titles. The others in these files need share groups or a cloud's token service.
+const OIDC_SUBTESTS: [(&str, &str); 5] = [
+    (
+        "0126-login",
+        "and consumer with oidc configuration: client_credentials",
+    ),
+    (
+        "0126-subject",
+        "and consumer with oidc configuration: Sub claim",
+    ),
+    (
+        "0126-no-subject",
+        "authentication failure with oidc configuration: Sub claim",
+    ),
+    ("0126-bad-tokens", "OAUTHBEARER/OIDC failing with"),
+    ("0142-tokens", "test reauthentication with oauthbearer"),
+];
+
+static ISSUER: LazyLock<Issuer> = LazyLock::new(|| Issuer::start(Key::rsa));
 
 /// These tests change ACLs or broker configs, or expect to see no other test's groups.
 const ISOLATED: [&str; 4] = ["0081", "0109", "0115", "0119"];
@@ -53,6 +81,7 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
         }
         let number = &entry[..4];
         let cluster = match number {
+            "0126" => continue,
             "0135" | "0142" => SASL,
             _ if entry.contains(NO_AUTO_CREATE) => NO_AUTO_CREATE,
             _ if ISOLATED.contains(&number) => number,
@@ -63,15 +92,33 @@ pub(crate) fn cases(installed: &Path) -> Vec<Case> {
             name: format!("librdkafka/{number}"),
         });
     }
+    cases.extend(OIDC_SUBTESTS.map(|(name, _)| Case {
+        cluster: OIDC.to_owned(),
+        name: format!("librdkafka/{name}"),
+    }));
     cases.into_iter().collect()
 }
 
 impl Case {
-    pub(crate) fn broker_settings(&self) -> &'static str {
+    pub(crate) fn broker_settings(&self) -> String {
         match self.cluster.as_str() {
-            NO_AUTO_CREATE => "auto.create.topics.enable=false\n",
-            SASL => SASL_BROKER,
-            _ => "",
+            NO_AUTO_CREATE => "auto.create.topics.enable=false\n".to_owned(),
+            SASL => SASL_BROKER.to_owned(),
+            OIDC => SASL_BROKER.to_owned() + &ISSUER.broker_settings("plaintext"),
+            _ => String::new(),
+        }
+    }
+
+    fn login(&self) -> String {
+        match self.cluster.as_str() {
+            SASL => SASL_CLIENT.to_owned(),
+            OIDC => format!(
+                "security.protocol=sasl_plaintext\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\n\
+                 sasl.oauthbearer.client.id=client\nsasl.oauthbearer.client.secret={PASSWORD}\n\
+                 sasl.oauthbearer.token.endpoint.url={}\n",
+                ISSUER.url("token")
+            ),
+            _ => String::new(),
         }
     }
 
@@ -79,6 +126,14 @@ impl Case {
         let (suite, test) = self.name.split_once('/').expect("a name has two parts");
         let mut command = Command::new("timeout");
         command.args(["--signal=KILL", "1200"]);
+        let subtest = OIDC_SUBTESTS.iter().find(|(name, _)| *name == test);
+        if let Some((_, title)) = subtest {
+            command
+                .env("SUBTESTS", title)
+                .env("VALID_OIDC_URL", ISSUER.url("token"))
+                .env("EXPIRED_TOKEN_OIDC_URL", ISSUER.url("token/expired"))
+                .env("INVALID_OIDC_URL", ISSUER.url("token/forged"));
+        }
         let (line_start, verdict) = if suite == "kgo" {
             // Alone in a process, this test learns only from its first run that the broker has KIP-848.
             let runs = if test == "TestGroupSimple" { "2" } else { "1" };
@@ -97,11 +152,7 @@ impl Case {
             ("--- ".to_owned(), "PASS")
         } else {
             let config = log.with_extension("conf");
-            let login = if self.cluster == SASL {
-                SASL_CLIENT
-            } else {
-                ""
-            };
+            let (login, test) = (self.login(), &test[..4]);
             fs::write(&config, format!("bootstrap.servers={brokers}\n{login}"))
                 .expect("target/ is writable");
             let scenario = if self.cluster != NO_AUTO_CREATE {
@@ -129,9 +180,11 @@ impl Case {
         let output = fs::read(log).expect("the log exists");
         let output = String::from_utf8_lossy(&output);
         let mut verdicts = output.lines().filter(|line| line.contains(&line_start));
+        let has_run =
+            subtest.is_none_or(|(_, title)| output.contains(title) && !output.contains(": SKIP"));
         if !status.success() || verdicts.clone().any(|line| line.contains("FAIL")) {
             Outcome::Failed
-        } else if verdicts.any(|line| line.contains(verdict)) {
+        } else if has_run && verdicts.any(|line| line.contains(verdict)) {
             Outcome::Passed
         } else {
             Outcome::Skipped

@@ -5,14 +5,18 @@
 //! Run it with `cargo test --test cluster`. After `--`: words that the names of scenarios must contain,
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
-//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL.
+//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL,
+//! and `--beside-kafka` those that run on Apache Kafka too.
 
 mod acls;
+mod beside_kafka;
 mod compacted;
 mod elastic;
 mod growth;
+mod hosts;
 mod java;
 mod load;
+mod log_shapes;
 mod lone_survivor;
 mod observe;
 mod outages;
@@ -23,6 +27,7 @@ mod security;
 mod stalled_disk;
 mod starts;
 mod streams;
+mod toolbox;
 mod upgrade;
 mod verify;
 
@@ -38,33 +43,26 @@ use seedlog_test_support::{links, raw, trio};
 struct Arguments {
     session_timeout_ms: u64,
     seed: u64,
-    upgrade: bool,
-    security: bool,
+    scenarios: &'static [(&'static str, scenarios::Scenario)],
     words: Vec<String>,
 }
 
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
-        eprintln!("expected words, --session-timeout=MS, --seed=N, --upgrade, --security");
+        eprintln!(
+            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --beside-kafka"
+        );
         return ExitCode::from(2);
     };
     let Arguments {
         session_timeout_ms,
         seed,
-        upgrade,
-        security,
+        scenarios: all,
         words,
     } = arguments;
     println!("broker.session.timeout.ms={session_timeout_ms}, seed {seed}");
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("cluster");
     let mut passed = 0;
-    let all: &[_] = if upgrade {
-        &upgrade::ALL
-    } else if security {
-        &security::ALL
-    } else {
-        &scenarios::ALL
-    };
     for &(name, scenario) in all {
         if !(words.is_empty() || words.iter().any(|word| name.contains(word))) {
             continue;
@@ -94,16 +92,16 @@ fn arguments() -> Option<Arguments> {
     let mut found = Arguments {
         session_timeout_ms: 9_000,
         seed: now.unwrap_or(Duration::ZERO).as_secs(),
-        upgrade: false,
-        security: false,
+        scenarios: &scenarios::ALL,
         words: Vec::new(),
     };
     for word in std::env::args().skip(1) {
         match word.split_once('=') {
             Some(("--session-timeout", value)) => found.session_timeout_ms = value.parse().ok()?,
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
-            None if word == "--upgrade" => found.upgrade = true,
-            None if word == "--security" => found.security = true,
+            None if word == "--upgrade" => found.scenarios = &upgrade::ALL,
+            None if word == "--security" => found.scenarios = &security::ALL,
+            None if word == "--beside-kafka" => found.scenarios = &beside_kafka::ALL,
             _ if word.starts_with('-') => return None,
             _ => found.words.push(word),
         }

@@ -22,10 +22,24 @@ pub(crate) struct Setting {
     pub(crate) seed: u64,
 }
 
+impl Setting {
+    pub(crate) fn directory(&self, id: usize) -> PathBuf {
+        self.folder.join(format!("node-{id}"))
+    }
+}
+
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 35] = [
+pub(crate) const ALL: [(&str, Scenario); 40] = [
+    ("host with slow lookups", crate::hosts::slow_lookups),
+    ("host with late names", crate::hosts::late_names),
+    (
+        "host with a silent first address",
+        crate::hosts::silent_first_address,
+    ),
+    ("host with a canonical name", crate::hosts::canonical_name),
+    ("host without sendfile", crate::hosts::missing_system_calls),
     ("rolling restart", rolling_restart),
     ("leader killed ten times", leader_killed),
     ("two brokers killed at once three times", two_killed),

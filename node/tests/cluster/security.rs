@@ -7,6 +7,7 @@ use std::{
 use seedlog_test_support::{
     application::{Applications, wait_until},
     broker::{Process, Site, free_ports},
+    issuer::{FLAWED, Issuer, Key},
     paths,
     security::{Certificates, PASSWORD, jaas, login},
     tools,
@@ -14,7 +15,17 @@ use seedlog_test_support::{
 
 use crate::scenarios::{Scenario, Setting};
 
-pub(crate) const ALL: [(&str, Scenario); 6] = [
+pub(crate) const ALL: [(&str, Scenario); 10] = [
+    (
+        "secured without system certificates",
+        crate::hosts::no_system_certificates,
+    ),
+    ("secured by the book", crate::toolbox::book_cluster),
+    (
+        "secured with old key formats",
+        crate::hosts::old_key_formats,
+    ),
+    ("secured with bearer tokens", bearer_tokens),
     ("secured java", |setting| client(setting, "java")),
     ("secured librdkafka", |setting| {
         client(setting, "confluent-kafka")
@@ -263,6 +274,71 @@ fn client(setting: &Setting, name: &str) -> String {
         "{} kinds of access work, {} are rejected",
         valid.len(),
         invalid.len()
+    )
+}
+
+/// Java contacts only the issuer URLs that this option lists.
+pub(crate) fn allowed_url(url: &str) -> String {
+    format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={url}")
+}
+
+fn bearer_tokens(setting: &Setting) -> String {
+    let issuer = Issuer::start(Key::rsa);
+    // Every session is renewed several times.
+    let more = issuer.broker_settings("tls") + "listener.name.tls.connections.max.reauth.ms=3000";
+    let links = format!("{SCRAM_BETWEEN_BROKERS},TLS:SASL_SSL");
+    let cluster = Cluster::new(setting, Certificates::generate(), &links, [&more; 3]);
+    let mut written = BTreeSet::new();
+    for name in ["java", "confluent-kafka", "franz-go"] {
+        let applications = |client: &str| {
+            let properties = match name {
+                "java" => cluster.files.client("SASL_SSL", &issuer.login(client)),
+                _ => format!(
+                    "security.protocol=SASL_SSL\nssl.ca.location={}\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.method=oidc\n\
+                     sasl.oauthbearer.token.endpoint.url={}\nsasl.oauthbearer.client.id={client}\nsasl.oauthbearer.client.secret={PASSWORD}\n",
+                    cluster.files.pem("ca"),
+                    issuer.url("token")
+                ),
+            };
+            let applications = cluster
+                .applications(name, Access::Tls)
+                .with_config(cluster.files.file(&properties));
+            applications.with_java_option(allowed_url(&issuer.url("token")))
+        };
+        let alice = applications("alice");
+        let mut consumer = alice.start(name, "consume", &["t", name]);
+        for round in 0..2 {
+            std::thread::sleep(Duration::from_secs(4 * round));
+            let line = format!("{name}-{round}");
+            alice
+                .start(name, "produce", &["t"])
+                .feed(std::slice::from_ref(&line));
+            written.insert(line);
+            wait_until("all records", || {
+                consumer
+                    .deliveries()
+                    .into_iter()
+                    .map(|it| it.value)
+                    .collect::<BTreeSet<_>>()
+                    == written
+            });
+        }
+        consumer.stop();
+        for (client, cause) in FLAWED {
+            let before = cluster.logs().matches(cause).count();
+            // Log lines are rate-limited. librdkafka does not send a token that has expired.
+            wait_until(&format!("{cause} for {name}"), || {
+                applications(client)
+                    .start(name, "topics", &[])
+                    .expect_failure();
+                (name, client) == ("confluent-kafka", "expired")
+                    || cluster.logs().matches(cause).count() > before
+            });
+        }
+    }
+    format!(
+        "three clients log in and re-authenticate; {} flawed tokens fail with each",
+        FLAWED.len()
     )
 }
 

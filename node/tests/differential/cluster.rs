@@ -70,6 +70,7 @@ pub(crate) enum Listener {
 pub(crate) struct Cluster {
     name: String,
     nodes: Vec<Node>,
+    _separate_controller: Option<Process>,
 }
 
 #[derive(Debug)]
@@ -91,6 +92,40 @@ impl Cluster {
         size: usize,
         more: &str,
     ) -> Self {
+        let mut cluster = Self::set_up(name, software, work, size, more);
+        cluster.launch(&(1..=size).collect::<Vec<_>>());
+        cluster
+    }
+
+    /// Starts one broker, and a controller that has none of its settings.
+    pub(crate) fn with_separate_controller(name: &str, software: &Software, work: &Path) -> Self {
+        let mut cluster = Self::set_up(name, software, work, 1, "");
+        let Node {
+            clients,
+            controllers,
+            started_by,
+            ..
+        } = &cluster.nodes[0];
+        let quorum = format!(
+            "controller.listener.names=CONTROLLER\ncontroller.quorum.voters=9@{controllers}\n"
+        );
+        let (_, broker) = started_by.as_ref().expect("the node is ours");
+        broker.configure(&format!(
+            "{quorum}process.roles=broker\nlisteners=PLAINTEXT://{clients}"
+        ));
+        let settings = format!(
+            "{quorum}process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://{controllers}"
+        );
+        let site = Site::with(&work.join("controller"), *controllers, &settings);
+        cluster._separate_controller = Some(match software {
+            Software::Kafka(distribution) => site.launch_kafka(distribution),
+            Software::Seedlog => site.launch(),
+        });
+        cluster.launch(&[1]);
+        cluster
+    }
+
+    fn set_up(name: &str, software: &Software, work: &Path, size: usize, more: &str) -> Self {
         let free = free_ports::<9>();
         let (ports, _) = free.as_chunks::<3>();
         let ports = &ports[..size];
@@ -124,12 +159,11 @@ impl Cluster {
                 process: None,
             }
         };
-        let mut cluster = Self {
+        Self {
             name: name.to_owned(),
             nodes: (1..).zip(ports).map(node).collect(),
-        };
-        cluster.launch(&(1..=size).collect::<Vec<_>>());
-        cluster
+            _separate_controller: None,
+        }
     }
 
     /// A broker that somebody else started.
@@ -144,6 +178,7 @@ impl Cluster {
         Self {
             name: name.to_owned(),
             nodes: vec![node],
+            _separate_controller: None,
         }
     }
 

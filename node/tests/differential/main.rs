@@ -2,7 +2,8 @@
 //! equal, but for the differences that are listed with their reasons.
 //!
 //! Run it with `cargo test --test differential`. It needs a Java runtime and Maven (which fetches Kafka once).
-//! After `--`: `--cluster` compares three nodes of each instead of one, with cases of their own; words that case names must
+//! After `--`: `--cluster` compares three nodes of each instead of one, with cases of their own; `--separate` gives the one
+//! broker a separate controller; words that case names must
 //! contain; `--list`; `--show` prints what the first cluster said; `--against-kafka` compares Kafka with itself, which shows
 //! that normalising is stable; `--kafka HOST:PORT` and `--seedlog HOST:PORT` use brokers that already run. `SEEDLOG_BIN`
 //! names another binary than the one just built.
@@ -48,6 +49,7 @@ struct Options {
     against_kafka: bool,
     /// Whether there are three nodes on each side.
     cluster: bool,
+    separate: bool,
     kafka: Option<String>,
     seedlog: Option<String>,
 }
@@ -72,6 +74,7 @@ fn options() -> Result<Options, String> {
             "--show" => options.show = true,
             "--against-kafka" => options.against_kafka = true,
             "--cluster" => options.cluster = true,
+            "--separate" => options.separate = true,
             "--kafka" => options.kafka = Some(arguments.next().ok_or("--kafka HOST:PORT")?),
             "--seedlog" => options.seedlog = Some(arguments.next().ok_or("--seedlog HOST:PORT")?),
             flag if flag.starts_with('-') => return Err(format!("no option is called {flag}")),
@@ -95,7 +98,7 @@ fn compare_all(options: &Options) -> Result<bool, String> {
     };
     let complete = options.words.is_empty();
     // Timed cases need brokers with settings of their own.
-    let starts_brokers = options.kafka.is_none() && options.seedlog.is_none();
+    let starts_brokers = options.kafka.is_none() && options.seedlog.is_none() && !options.separate;
     let mut timed = cases::timed(&schemas);
     let wanted =
         |case: &Case| complete || options.words.iter().any(|word| case.name.contains(word));
@@ -135,7 +138,7 @@ fn compare_all(options: &Options) -> Result<bool, String> {
         .iter()
         .zip(results)
         .for_each(|(case, transcripts)| judge(case, transcripts));
-    let stale = if complete && !options.against_kafka {
+    let stale = if complete && !options.against_kafka && !options.separate {
         known.stale()
     } else {
         Vec::new()
@@ -224,7 +227,11 @@ fn start(options: &Options, distribution: &Path) -> Result<[Cluster; 2], String>
     let size = if options.cluster { 3 } else { 1 };
     let kafka = Software::Kafka(distribution.to_owned());
     let started = |name: &str, folder: &str, software: &Software| {
-        Cluster::start(name, software, &work.join(folder), size, "")
+        let work = work.join(folder);
+        match options.separate {
+            true => Cluster::with_separate_controller(name, software, &work),
+            false => Cluster::start(name, software, &work, size, ""),
+        }
     };
     let left = match &options.kafka {
         Some(address) => running("Kafka", address)?,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::{RawRequest, RawResponse};
 use crate::{
     client::{CallId, RequestError},
     ids::{NodeId, Offset, TopicPartition},
@@ -50,6 +51,8 @@ pub enum AdminRequest {
         /// Only checks whether the update would succeed.
         validate_only: bool,
     },
+    /// Sends any request. It is repeated only if its response is lost.
+    Raw(RawRequest),
 }
 
 /// The result of an [`AdminRequest`].
@@ -70,6 +73,8 @@ pub enum AdminResponse {
     Features(BTreeMap<NodeId, BrokerFeatures>),
     /// For `DeleteGroup` and `UpdateFeatures`.
     Done,
+    /// For `Raw`.
+    Raw(RawResponse),
 }
 
 /// A listed group. A field is empty if the broker is too old to report it.

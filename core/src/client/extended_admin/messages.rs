@@ -2,7 +2,7 @@
 
 use super::{
     AdminRequest, AdminResponse, BrokerFeatures, Call, GroupDescription, GroupListing,
-    MemberDescription, Step, Tag,
+    MemberDescription, RawRequest, RawResponse, Step, Tag,
 };
 use crate::{
     client::{
@@ -61,6 +61,16 @@ impl Call {
             AdminRequest::Balance(command) => {
                 network.request(now, peer, tag, |_| command.to_request())
             }
+            AdminRequest::Raw(RawRequest { api, bodies, .. }) => {
+                let version = network.version(peer, *api, i16::MAX);
+                let version = version.ok_or(RequestError::Unsupported(*api))?;
+                let sent = bodies.get(&version).and_then(|body| {
+                    network
+                        .send_body(now, peer, (*api, version), body, tag)
+                        .ok()
+                });
+                sent.ok_or(RequestError::Unencodable(*api))
+            }
             AdminRequest::DescribeFeatures => {
                 network.request(now, peer, tag, |_| negotiate::request())
             }
@@ -93,6 +103,12 @@ impl Call {
         response: Option<&Response>,
     ) -> Result<Option<AdminResponse>, ApiError> {
         Ok(Some(match &self.request {
+            AdminRequest::Raw(_) => {
+                let Response { version, frame, .. } =
+                    response.ok_or(ErrorCode::NetworkException)?;
+                let (version, frame) = (*version, frame.clone());
+                AdminResponse::Raw(RawResponse { version, frame })
+            }
             AdminRequest::ListGroups => {
                 groups(&network.read::<ListGroupsRequestData>(now, response)?)?
             }

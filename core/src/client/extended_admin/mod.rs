@@ -2,6 +2,7 @@
 
 mod api;
 mod messages;
+mod raw;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -9,6 +10,7 @@ pub use self::api::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, GroupDescription, GroupListing,
     MemberDescription,
 };
+pub use self::raw::{RawRequest, RawResponse};
 use super::{
     ApiError, CallId, ClientConfig, ClientInput, ClientMachine, ClientOutput, Cluster,
     RequestError, group_requests,
@@ -192,7 +194,13 @@ impl Call {
                     self.targets.extend(network.cluster.brokers.keys());
                 }
             }
-            AdminRequest::Balance(_) | AdminRequest::UpdateFeatures { .. } => {
+            AdminRequest::Raw(RawRequest {
+                broker: Some(broker),
+                ..
+            }) => self.targets.push(*broker),
+            AdminRequest::Balance(_)
+            | AdminRequest::UpdateFeatures { .. }
+            | AdminRequest::Raw(_) => {
                 // Any broker forwards it to the controller.
                 let brokers = network.cluster.brokers.keys();
                 let turn = usize::try_from(self.failures).unwrap_or_default();

@@ -78,7 +78,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("offsets.load.buffer.size", Int, Some("5242880"), AtLeast(1), ReadOnly, "Bytes per read when a coordinator loads; at most 256 KiB are used."),
     key("offsets.retention.check.interval.ms", Long, Some("600000"), AtLeast(1), ReadOnly, "The interval between checks for expired offsets."),
     key("offsets.retention.minutes", Int, Some("10080"), AtLeast(1), ReadOnly, "How long committed offsets are kept after their group becomes empty."),
-    known("offsets.topic.compression.codec", Int, Some("0"), Any, ReadOnly),
+    key("offsets.topic.compression.codec", Int, Some("0"), Between(0, 4), ReadOnly, "Compresses a group record that would exceed max.message.bytes: 1 gzip, 2 snappy, 3 lz4, 4 zstd."),
     key("offsets.topic.num.partitions", Int, Some("50"), AtLeast(1), ReadOnly, "Partitions of __consumer_offsets when it is created."),
     key("offsets.topic.replication.factor", Short, Some("3"), AtLeast(1), ReadOnly, "Replication factor of __consumer_offsets when it is created."),
     key("offsets.topic.segment.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly, "Segment size of __consumer_offsets when it is created."),

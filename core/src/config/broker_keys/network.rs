@@ -19,7 +19,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("connections.max.idle.ms", Long, Some("600000"), Any, ReadOnly, "How long an idle connection is kept."),
     key("connections.max.reauth.ms", Long, Some("0"), Any, ReadOnly, "Lifetime of a SASL session; 0 is unlimited."),
     known("early.start.listeners", List, None, AnyList { empty: true }, ReadOnly),
-    key("fetch.max.bytes", Int, Some("57671680"), AtLeast(1_024), ReadOnly, "Maximum size of a Fetch response.").without_effect(),
+    key("fetch.max.bytes", Int, Some("57671680"), AtLeast(1_024), ReadOnly, "Maximum size of a Fetch response, unless its first batch is larger; at most the default takes effect."),
     known("fetch.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),
     key("inter.broker.listener.name", String, None, Any, ReadOnly, "The listener over which brokers reach one another; when unset, the one named after security.inter.broker.protocol, or else the first."),
     key("listener.security.protocol.map", String, Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"), Any, PerBroker, "The security protocol of each listener name."),

@@ -87,10 +87,16 @@ pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
             "share.coordinator.state.topic.segment.bytes",
         )),
     };
+    // As in Kafka, the controller's default applies unless this node has the setting.
+    let own = |setting: &str| layers.fixed().text(setting).and_then(|_| number(setting));
     let mut topic = CreatableTopic {
         name: wire_string(name),
-        num_partitions: -1,
-        replication_factor: -1,
+        num_partitions: own("num.partitions")
+            .and_then(|n| n.try_into().ok())
+            .unwrap_or(-1),
+        replication_factor: own("default.replication.factor")
+            .and_then(|n| n.try_into().ok())
+            .unwrap_or(-1),
         ..CreatableTopic::default()
     };
     if let Some((partitions, factor, segment_bytes)) = settings {

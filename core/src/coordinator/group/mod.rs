@@ -30,8 +30,8 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
-pub(super) use self::consumer::Matcher;
 pub use self::summary::GroupSummary;
+pub(super) use self::{consumer::Matcher, settings::compression};
 use self::{
     loader::Loader,
     membership::Membership,

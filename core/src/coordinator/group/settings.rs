@@ -4,6 +4,7 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use super::{consumer::Assignor, responses::Rejection};
 use crate::{
+    batch::{Compression, CompressionType},
     config::{Layers, OverrideMap},
     controller::{Capability, image::MetadataImage},
     protocol::ErrorCode,
@@ -27,6 +28,13 @@ pub(super) struct Settings {
     pub(super) retention_ms: i64,
     pub(super) retention_check_interval: Duration,
     pub(super) max_state_bytes: usize,
+    pub(super) compression: Compression,
+}
+
+pub(in crate::coordinator) fn compression(layers: &Layers<'_>) -> Compression {
+    let id = layers.broker_number("offsets.topic.compression.codec");
+    let codec = id.and_then(|id| CompressionType::from_id(id.try_into().ok()?));
+    Compression::of(codec.expect("the setting is a codec id with a default"))
 }
 
 impl Settings {
@@ -69,6 +77,7 @@ impl Settings {
                     .max(1),
             ),
             max_state_bytes: size("seedlog.group.state.max.bytes"),
+            compression: compression(&layers),
         }
     }
 

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     acl::Subject,
+    batch::Compression,
     controller::image::MetadataImage,
     coordinator::shard::{Effects, ReplyToken, ShardRecord},
     event::Event,
@@ -23,6 +24,8 @@ use crate::{
 /// Room for the fixed-size fields of a record. If a variable-size record fits with this margin, so
 /// do the group's fixed-size records and tombstones.
 const FIXED_FIELDS_BYTES: usize = 32;
+/// Records are compressed on the event loop, so a larger one is rejected with its plain size.
+const COMPRESSED_INPUT_MAX: usize = 16 << 20;
 
 pub(super) struct Step<'shard> {
     pub(super) group: &'shard Id,
@@ -51,12 +54,24 @@ impl Step<'_> {
         key: Key<'_>,
         value: &impl Value,
     ) -> Result<ShardRecord, Rejection> {
+        // `write` stores smaller versions of an assignment unchecked, and a smaller record may compress worse.
+        let may_compress = !matches!(key, Key::CurrentAssignment(_))
+            && self.settings.compression != Compression::None;
         let (key, value) = (key.encode(self.group), value.encode());
-        self.check_record_size(key.len() + value.len())?;
-        Ok(ShardRecord {
+        let mut bytes = key.len() + value.len();
+        let record = ShardRecord {
             key,
             value: Some(value),
-        })
+        };
+        if may_compress
+            && (self.max_record_bytes.saturating_sub(FIXED_FIELDS_BYTES)..=COMPRESSED_INPUT_MAX)
+                .contains(&bytes)
+            && let Ok(batch) = record.compressed(self.settings.compression, 0)
+        {
+            bytes = bytes.min(batch.size());
+        }
+        self.check_record_size(bytes)?;
+        Ok(record)
     }
 
     pub(super) fn check_record_size(&mut self, bytes: usize) -> Result<(), Rejection> {

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     acl::Subject,
+    batch::Compression,
     controller::{Capability, image::Change},
     ids::{Epoch, Uuid},
     planted::PlantedSet,
@@ -38,6 +39,8 @@ pub(super) struct Config {
     pub(super) capability: Capability,
     pub(super) commit_timeout_ms: u64,
     pub(super) load_buffer_bytes: u32,
+    /// For a record that fits no batch otherwise.
+    pub(super) compression: Compression,
 }
 
 /// A request for one shard.

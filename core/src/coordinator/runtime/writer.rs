@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::{Replica, Reply};
 use crate::{
-    batch::{Batch, BatchBuilder, Compression, HEADER_SIZE, NewRecord, ProducerState},
+    batch::{Batch, BatchBuilder, Compression, HEADER_SIZE, ProducerState},
     coordinator::shard::{Effects, ReplyToken, ShardRecord, Task},
     ids::Offset,
     planted::Planted,
@@ -139,23 +139,26 @@ impl Writer {
             .producer(producer.unwrap_or(ProducerState::NONE))
             .transactional(producer.is_some());
         let mut batch = empty.clone();
-        for record in records {
-            let record = NewRecord {
-                timestamp: replica.env.io.now.wall.as_millis().max(0),
-                key: Some(&record.key),
-                value: record.value.as_deref(),
-                headers: &[],
-            };
+        let now_ms = replica.env.io.now.wall.as_millis().max(0);
+        for original in records {
+            let record = original.at(now_ms);
             if !batch.has_room_for(&record, limit) {
                 self.append(replica, &batch)?;
                 batch = empty.clone();
             }
             batch.append(&record).map_err(|error| error.to_string())?;
             if batch.size() > limit {
-                return Err(format!(
-                    "a record needs {} bytes, but the topic's max.message.bytes and segment.bytes allow {limit}",
-                    batch.size()
-                ));
+                let compressed = original.compressed(replica.config.compression, now_ms).ok();
+                let Some(compressed) =
+                    compressed.filter(|it| it.size() <= limit && producer.is_none())
+                else {
+                    return Err(format!(
+                        "a record needs {} bytes, but the topic's max.message.bytes and segment.bytes allow {limit}",
+                        batch.size()
+                    ));
+                };
+                self.append_batch(replica, compressed)?;
+                batch = empty.clone();
             }
         }
         if batch.count() > 0 {

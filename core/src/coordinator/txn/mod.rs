@@ -32,6 +32,7 @@ use super::{
     shard::Task,
 };
 use crate::{
+    batch::Compression,
     config::Layers,
     controller::{Capability, decide::TRANSACTIONS_TOPIC},
     ids::{ConnectionId, NodeId, TopicPartition},
@@ -83,6 +84,7 @@ impl TransactionCoordinator {
             capability: Capability::Transactions,
             commit_timeout_ms: COMMIT_TIMEOUT_MS,
             load_buffer_bytes: buffer.expect("the setting is a positive int with a default"),
+            compression: Compression::None,
         };
         Self {
             shards: Coordinator::with_config(config),

@@ -47,6 +47,11 @@ impl Check<'_> {
         let is_controller = self.listener == Listener::Controller;
         match body {
             Body::ApiVersions(_) | Body::SaslHandshake(_) | Body::SaslAuthenticate(_) => Ok(()),
+            // They always fail.
+            Body::CreateDelegationToken(_)
+            | Body::RenewDelegationToken(_)
+            | Body::ExpireDelegationToken(_)
+            | Body::DescribeDelegationToken(_) => Ok(()),
             Body::DescribeCluster(_) if is_controller => self.cluster(Alter),
             // Their responses are filtered.
             Body::DescribeCluster(_) | Body::ListGroups(_) | Body::ListTransactions(_) => Ok(()),

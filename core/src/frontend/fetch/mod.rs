@@ -5,6 +5,7 @@
 //! its copy is noted in the first round only: a request that waits proves nothing new.
 
 mod disk_reads;
+mod empty_batches;
 mod fetching;
 mod key;
 mod parked;
@@ -80,7 +81,7 @@ pub(super) fn execute(
         wait = wait.min(frontend.fetches.follower_wait_ms_max(now));
     }
     let deadline = now.plus_millis(wait);
-    let mut sender = Sender::new(call, request);
+    let mut sender = Sender::new(call, request, frontend.fetches.response_bytes_max);
     sender.subject.clone_from(&client.subject);
     if sender.follower().is_none()
         && let Some(quota) = Quota::of(services.cluster.image(), client, QuotaKey::FETCH)

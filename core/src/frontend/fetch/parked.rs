@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Fetching, Key, Services, disk_reads::DiskReads};
 use crate::{
+    config::StaticConfig,
     ids::ConnectionId,
     log::ReadId,
     protocol::FetchPartition,
@@ -12,6 +13,8 @@ use crate::{
 };
 
 const WAIT_AFTER_ELECTION_MS: u64 = 10;
+/// The default of `fetch.max.bytes`, and the most that takes effect.
+const RESPONSE_BYTES_MAX: usize = 55 << 20;
 
 /// All Fetch requests that wait, and the sessions they belong to.
 #[derive(Debug)]
@@ -23,6 +26,7 @@ pub(in crate::frontend) struct ParkedFetches {
     by_session: BTreeMap<i32, u64>,
     pub(super) disk_reads: DiskReads,
     pub(super) throttle: Throttle,
+    pub(super) response_bytes_max: usize,
     deadlines: BTreeSet<(Instant, u64)>,
     /// When this broker last took over a replicated partition.
     elected_at: Option<Instant>,
@@ -32,8 +36,18 @@ pub(in crate::frontend) struct ParkedFetches {
 
 impl ParkedFetches {
     /// Begins with this many places for sessions.
-    pub(in crate::frontend) const fn new(session_slots: usize, read_bytes_max: usize) -> Self {
+    pub(in crate::frontend) fn new(
+        fixed: &StaticConfig,
+        session_slots: usize,
+        read_bytes_max: usize,
+    ) -> Self {
+        let configured = fixed
+            .text("fetch.max.bytes")
+            .and_then(|text| text.parse().ok());
         Self {
+            response_bytes_max: configured
+                .unwrap_or(RESPONSE_BYTES_MAX)
+                .min(RESPONSE_BYTES_MAX),
             sessions: FetchSessions::new(session_slots),
             fetches: BTreeMap::new(),
             by_connection: BTreeMap::new(),

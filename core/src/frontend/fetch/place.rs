@@ -21,6 +21,14 @@ pub(super) struct Place {
     pub(super) response: FetchPartitionResponse,
     pub(super) parts: Vec<Part>,
     pub(super) bytes: usize,
+    /// The unused part of its byte limit, if the next batch exceeded that. It counts towards `min_bytes`, because Kafka fills
+    /// it with a partial batch.
+    pub(super) padding: usize,
+    /// Where the next read starts: the fetch offset, or past the empty batches there.
+    pub(super) position: i64,
+    /// The last read found only empty batches, and another one follows.
+    pub(super) reads_on: bool,
+    pub(super) hides_empty_batches: bool,
     /// Up to where it may be read.
     pub(super) limit: i64,
     /// Whether the follower's position was recorded.
@@ -39,9 +47,13 @@ impl Place {
             response: unread(&wanted),
             key,
             slot,
+            position: wanted.fetch_offset,
             wanted,
             parts: Vec::new(),
             bytes: 0,
+            padding: 0,
+            reads_on: false,
+            hides_empty_batches: false,
             limit: 0,
             is_noted: false,
             is_read_committed,

@@ -3,10 +3,10 @@
 use crate::protocol::{
     messages::{
         alter_client_quotas_request, alter_user_scram_credentials_request, create_acls_request,
-        delete_acls_request, describe_client_quotas_request,
-        describe_user_scram_credentials_request,
+        create_delegation_token_request, delete_acls_request, describe_client_quotas_request,
+        describe_delegation_token_request, describe_user_scram_credentials_request,
     },
-    schema::{Kind, Schema, field, structs},
+    schema::{Field, Kind, Schema, field, structs},
 };
 
 pub(crate) const SASL_HANDSHAKE: Schema = Schema {
@@ -125,5 +125,46 @@ pub(crate) const ALTER_CLIENT_QUOTAS: Schema = Schema {
             ],
         ),
         field("ValidateOnly", Kind::Int8),
+    ],
+};
+
+const PRINCIPAL: &[Field] = &[
+    field("PrincipalType", Kind::String),
+    field("PrincipalName", Kind::String),
+];
+
+pub(crate) const CREATE_DELEGATION_TOKEN: Schema = Schema {
+    fields: &[
+        field("OwnerPrincipalType", Kind::String)
+            .from(3)
+            .nullable_from(3),
+        field("OwnerPrincipalName", Kind::String)
+            .from(3)
+            .nullable_from(3),
+        structs::<create_delegation_token_request::CreatableRenewers>("Renewers", PRINCIPAL),
+        field("MaxLifetimeMs", Kind::Int64),
+    ],
+};
+
+pub(crate) const RENEW_DELEGATION_TOKEN: Schema = Schema {
+    fields: &[
+        field("Hmac", Kind::Bytes),
+        field("RenewPeriodMs", Kind::Int64),
+    ],
+};
+
+pub(crate) const EXPIRE_DELEGATION_TOKEN: Schema = Schema {
+    fields: &[
+        field("Hmac", Kind::Bytes),
+        field("ExpiryTimePeriodMs", Kind::Int64),
+    ],
+};
+
+pub(crate) const DESCRIBE_DELEGATION_TOKEN: Schema = Schema {
+    fields: &[
+        structs::<describe_delegation_token_request::DescribeDelegationTokenOwner>(
+            "Owners", PRINCIPAL,
+        )
+        .nullable_from(0),
     ],
 };

@@ -6,8 +6,9 @@ use seedlog_core::{
     batch::TimestampType,
     client::{ConsumedBatch, ConsumedRecord, Header},
 };
+use serde_json::Value;
 
-use crate::cli::output::escaped;
+use crate::cli::{json, output::escaped, times};
 
 /// What is printed of a record beside its value.
 #[derive(Debug, clap::Args)]
@@ -15,6 +16,12 @@ pub(super) struct FormatArgs {
     /// Print timestamps
     #[arg(long)]
     print_timestamp: bool,
+    /// Print timestamps in ISO 8601 and UTC
+    #[arg(long)]
+    iso_time: bool,
+    /// Print each record as a JSON object with all its fields
+    #[arg(long)]
+    json: bool,
     /// Print topic names
     #[arg(long)]
     print_topic: bool,
@@ -49,7 +56,9 @@ pub(super) struct FormatArgs {
 impl FormatArgs {
     pub(super) fn format(&self) -> Format {
         Format {
-            timestamp: self.print_timestamp,
+            timestamp: self.print_timestamp || self.iso_time,
+            is_iso: self.iso_time,
+            is_json: self.json,
             topic: self.print_topic,
             partition: self.print_partition,
             offset: self.print_offset,
@@ -69,6 +78,8 @@ impl FormatArgs {
 #[derive(Debug, Default)]
 pub(super) struct Format {
     timestamp: bool,
+    is_iso: bool,
+    is_json: bool,
     topic: bool,
     partition: bool,
     offset: bool,
@@ -86,13 +97,31 @@ impl Format {
         batch: &ConsumedBatch,
         record: &ConsumedRecord,
     ) -> io::Result<()> {
+        let millis = record.timestamp.as_millis();
+        let iso = self.is_iso.then(|| times::format(millis));
+        if self.is_json {
+            let headers = record
+                .headers
+                .iter()
+                .map(|it| json::header(&it.key, it.value.as_deref()));
+            let document = serde_json::json!({
+                "topic": batch.partition.topic.as_str(),
+                "partition": batch.partition.partition,
+                "offset": record.offset,
+                "timestamp": iso.map_or_else(|| Value::from(millis), Value::from),
+                "key": json::bytes(record.key.as_deref()),
+                "value": json::bytes(record.value.as_deref()),
+                "headers": headers.collect::<Value>(),
+            });
+            return writeln!(out, "{}", json::line(&document));
+        }
         let separator = self.separator.as_bytes();
         if self.timestamp {
             let kind = match batch.timestamp_type {
                 TimestampType::CreateTime => "CreateTime",
                 TimestampType::LogAppendTime => "LogAppendTime",
             };
-            write!(out, "{kind}:{}", record.timestamp.as_millis())?;
+            write!(out, "{kind}:{}", iso.unwrap_or_else(|| millis.to_string()))?;
             out.write_all(separator)?;
         }
         if self.topic {

@@ -5,7 +5,7 @@ mod member;
 mod writer;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::{self, BufWriter, StdoutLock, Write},
     process::ExitCode,
     time::Duration,
@@ -14,7 +14,7 @@ use std::{
 use seedlog_core::{
     client::{
         ClientConfig, ConsumeFault, ConsumedBatch, Consumer, ConsumerConfig, ConsumerEvent,
-        IsolationLevel, OffsetReset, StartAt,
+        IsolationLevel, OffsetReset, OffsetSpec, StartAt,
     },
     ids::{TopicName, TopicPartition},
     time::Timestamp,
@@ -27,7 +27,9 @@ use tokio::{
 use self::format::Format;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on, retriable},
-    output::{complain, remark},
+    group::Queries,
+    output::{self, complain, remark},
+    times,
     troubles::Troubles,
 };
 use crate::client::{Driver, Happening};
@@ -38,20 +40,21 @@ use crate::client::{Driver, Happening};
     "How long to wait for the cluster, in milliseconds [default: 10000]; if given, also exit after this long without a record"
 )))]
 pub(super) struct ConsumeArgs {
-    /// A topic; repeatable, or comma-separated
+    /// The topics
     #[arg(
-        short,
-        long = "topic",
         value_name = "TOPIC",
-        required = true,
-        value_delimiter = ','
+        value_delimiter = ',',
+        required_unless_present = "topics"
     )]
+    names: Vec<String>,
+    /// A topic, as in Kafka's tools; repeatable, or comma-separated
+    #[arg(short, long = "topic", value_name = "TOPIC", value_delimiter = ',')]
     topics: Vec<String>,
     /// Join this consumer group: share the partitions with its members, and resume from its committed offsets
     #[arg(
         short,
         long,
-        conflicts_with_all = ["partitions", "offset", "timestamp"],
+        conflicts_with_all = ["partitions", "offset", "timestamp", "last"],
         value_parser = clap::builder::NonEmptyStringValueParser::new()
     )]
     group: Option<String>,
@@ -74,9 +77,12 @@ pub(super) struct ConsumeArgs {
         value_parser = offset
     )]
     offset: Option<Offset>,
-    /// Start at the first record at or after this time, in milliseconds since the Unix epoch
-    #[arg(long, value_name = "MS", conflicts_with_all = ["from_beginning", "offset"])]
+    /// Start at the first record at or after this time: ISO 8601, or milliseconds since the Unix epoch
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["from_beginning", "offset"], value_parser = times::parse)]
     timestamp: Option<i64>,
+    /// Start N offsets before the end of each partition
+    #[arg(long, value_name = "N", conflicts_with_all = ["from_beginning", "offset", "timestamp"])]
+    last: Option<u32>,
     /// `read_committed` skips aborted transactions and stops at the oldest open one; `read_uncommitted` returns every record
     #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level)]
     isolation_level: IsolationLevel,
@@ -120,14 +126,15 @@ impl ConsumeArgs {
         match (self.offset, self.timestamp) {
             (Some(Offset(start)), _) => start,
             (None, Some(millis)) => StartAt::Timestamp(Timestamp::from_millis(millis)),
-            (None, None) if self.from_beginning => StartAt::Beginning,
+            (None, None) if self.from_beginning || self.last.is_some() => StartAt::Beginning,
             (None, None) => StartAt::End,
         }
     }
 
     fn topics(&self) -> BTreeSet<TopicName> {
-        self.topics
+        self.names
             .iter()
+            .chain(&self.topics)
             .map(|name| TopicName::new(name))
             .collect()
     }
@@ -153,8 +160,9 @@ impl ConsumeArgs {
     fn summarize(&self, records: u64) {
         if !self.format.is_quiet() {
             remark(format_args!(
-                "{records} records read from {}",
-                self.topics.join(",")
+                "{} read from {}",
+                output::records(records),
+                [&self.names[..], &self.topics].concat().join(",")
             ));
         }
     }
@@ -189,8 +197,10 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
     let frame_bytes_max = client.response_bytes_max;
     let mut consumer =
         Consumer::new(client, args.consumer_config()).with_isolation_level(args.isolation_level);
+    let starts = last_offsets(args, &reading).await?;
     for partition in &reading {
-        consumer.assign(partition.clone(), args.start());
+        let start = starts.get(partition).copied().map(StartAt::Offset);
+        consumer.assign(partition.clone(), start.unwrap_or_else(|| args.start()));
     }
     let work = Work {
         args,
@@ -199,12 +209,41 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
         format: args.format.format(),
         left: args.max_messages.unwrap_or(u64::MAX),
         read: 0,
+        may_explain_wait: args.start() == StartAt::End
+            && args.offset.is_none()
+            && !args.format.is_quiet(),
         reading,
         troubles: Troubles::default(),
         patience: args.bootstrap.timeout_ms.map(Duration::from_millis),
         heard: Instant::now(),
     };
     work.run().await
+}
+
+/// Returns the start offsets of `--last`.
+async fn last_offsets(
+    args: &ConsumeArgs,
+    partitions: &BTreeSet<TopicPartition>,
+) -> Result<BTreeMap<TopicPartition, i64>, CommandError> {
+    let Some(count) = args.last else {
+        return Ok(BTreeMap::new());
+    };
+    let mut queries = Queries::new(&args.bootstrap)?;
+    let starts = queries
+        .log_offsets(partitions, OffsetSpec::Earliest)
+        .await?;
+    let ends = queries.log_offsets(partitions, OffsetSpec::Latest).await?;
+    let offsets =
+        partitions.iter().map(
+            |partition| match starts.get(partition).zip(ends.get(partition)) {
+                Some((start, end)) => Ok((partition.clone(), (end - i64::from(count)).max(*start))),
+                None => Err(CommandError::Said(
+                    format!("cannot look up the end of {partition}; see `seedlog cluster status`")
+                        .into(),
+                )),
+            },
+        );
+    offsets.collect()
 }
 
 /// What the command is at.
@@ -215,6 +254,7 @@ struct Work<'a> {
     format: Format,
     left: u64,
     read: u64,
+    may_explain_wait: bool,
     /// Partitions whose end was not reached.
     reading: BTreeSet<TopicPartition>,
     troubles: Troubles,
@@ -272,7 +312,12 @@ impl Work<'_> {
                 self.write(&batch)?;
                 self.heard = Instant::now();
             }
-            ConsumerEvent::EndOfPartition { partition, .. } => {
+            ConsumerEvent::EndOfPartition { partition, offset } => {
+                if offset > 0 && self.read == 0 && std::mem::take(&mut self.may_explain_wait) {
+                    remark(
+                        "waiting for new records; --from-beginning or --last N reads older ones",
+                    );
+                }
                 self.reading.remove(&partition);
             }
             ConsumerEvent::OutOfRange { .. } | ConsumerEvent::Stopped { .. } => {

@@ -8,7 +8,21 @@ use super::{
     DevArgs,
     start::{refused, run_node, without_environment},
 };
-use crate::config::{NodeConfig, SettingsError, split_host_port};
+use crate::{
+    config::{NodeConfig, SettingsError, split_host_port},
+    embedded::RESERVED,
+};
+
+/// Reads `--override`.
+pub(super) fn setting(text: &str) -> Result<(String, String), String> {
+    let (name, value) = super::topic::setting(text)?;
+    if RESERVED.contains(&name.as_str()) {
+        return Err(format!(
+            "`seedlog dev` chooses {name} itself; see its other options, or use `seedlog start`"
+        ));
+    }
+    Ok((name, value))
+}
 
 pub(super) fn run(args: &DevArgs) -> ExitCode {
     if let Err(problem) = several::check_folder(&args.data, args.brokers) {
@@ -33,7 +47,7 @@ fn config(args: &DevArgs) -> Result<NodeConfig, SettingsError> {
     with_addresses(args, 0, settings.into())
 }
 
-/// Adds `--advertise` and `--http` to the settings of the broker at `index`.
+/// Adds `--advertise`, `--http` and `--override` to the settings of the broker at `index`.
 fn with_addresses(
     args: &DevArgs,
     index: u16,
@@ -63,5 +77,5 @@ fn with_addresses(
     let settings = settings
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value));
-    NodeConfig::from_settings(settings).map(without_environment)
+    NodeConfig::from_settings(settings.chain(args.overrides.clone())).map(without_environment)
 }

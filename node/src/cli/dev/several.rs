@@ -30,7 +30,7 @@ use super::super::{
 };
 use crate::{
     config::{BindError, NodeConfig, SettingsError, split_host_port},
-    logging,
+    logging, monitor,
     node::{self, Bound, StartError},
     shard::{Exit, Stop},
     signals::StopSignals,
@@ -249,6 +249,7 @@ fn wait_for_all(
 
 /// Asks every node to stop; a second time, at once. One that has ended does not listen any more.
 fn ask_all(stops: &[UnboundedSender<()>]) {
+    monitor::expect_outage();
     for stop in stops {
         let _ = stop.send(());
     }

@@ -12,7 +12,7 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
-use self::queries::Queries;
+pub(super) use self::queries::Queries;
 use super::{
     bootstrap::{Bootstrap, CommandError, block_on},
     extended_session::ExtendedSession,

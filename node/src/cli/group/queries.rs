@@ -18,13 +18,13 @@ use crate::cli::{
 
 pub(super) type Offsets = BTreeMap<TopicPartition, Offset>;
 
-pub(super) struct Queries<'a> {
+pub(in crate::cli) struct Queries<'a> {
     coordinators: ExtendedSession<'a>,
     leaders: Session<'a>,
 }
 
 impl<'a> Queries<'a> {
-    pub(super) fn new(bootstrap: &'a Bootstrap) -> Result<Self, CommandError> {
+    pub(in crate::cli) fn new(bootstrap: &'a Bootstrap) -> Result<Self, CommandError> {
         Ok(Self {
             coordinators: ExtendedSession::new(bootstrap)?,
             leaders: bootstrap.session()?,
@@ -74,7 +74,7 @@ impl<'a> Queries<'a> {
     }
 
     /// Looks up an offset in each partition. Deleted, offline and rejected partitions are omitted.
-    pub(super) async fn log_offsets(
+    pub(in crate::cli) async fn log_offsets(
         &mut self,
         partitions: &BTreeSet<TopicPartition>,
         spec: OffsetSpec,

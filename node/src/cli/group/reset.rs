@@ -62,8 +62,8 @@ struct Target {
     /// Reset to this offset
     #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
     to_offset: Option<i64>,
-    /// Reset to the first record at or after this time, in milliseconds since the Unix epoch; to the end if there is none
-    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(i64).range(0..))]
+    /// Reset to the first record at or after this time (ISO 8601, or milliseconds since the Unix epoch); to the end if there is none
+    #[arg(long, value_name = "TIME", value_parser = crate::cli::times::parse_non_negative)]
     to_timestamp: Option<i64>,
     /// Add N to the committed offset; N may be negative
     #[arg(long, value_name = "N", allow_negative_numbers = true)]

@@ -34,16 +34,23 @@ use crate::client::{Driver, Happening, Unsent};
 
 /// Options of `seedlog produce`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("destination").required(true))]
 pub(super) struct ProduceArgs {
     /// The topic
-    #[arg(short, long)]
-    topic: String,
+    #[arg(value_name = "TOPIC", group = "destination")]
+    name: Option<String>,
+    /// The topic, as in Kafka's tools
+    #[arg(short, long, group = "destination")]
+    topic: Option<String>,
     /// The partition [default: by the key's hash; records without a key are spread over all]
     #[arg(short, long, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
     /// Split each line into key and value at the first occurrence of this text
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
+    /// Send a key or value that equals this text as null; a null value is a tombstone
+    #[arg(long, value_name = "TEXT")]
+    null_literal: Option<String>,
     /// End lines only at LF and keep every other byte; by default CR and CRLF end a line too
     #[arg(long)]
     raw: bool,
@@ -82,7 +89,7 @@ fn header(text: &str) -> Result<(String, String), String> {
     }
 }
 
-fn acks(text: &str) -> Result<Acks, String> {
+pub(super) fn acks(text: &str) -> Result<Acks, String> {
     match text {
         "0" => Ok(Acks::None),
         "1" => Ok(Acks::Leader),
@@ -91,7 +98,7 @@ fn acks(text: &str) -> Result<Acks, String> {
     }
 }
 
-fn compression(text: &str) -> Result<CompressionType, String> {
+pub(super) fn compression(text: &str) -> Result<CompressionType, String> {
     (0..=4)
         .filter_map(CompressionType::from_id)
         .find(|codec| codec.name() == text)
@@ -148,7 +155,12 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
             .bootstrap
             .driver(producer, ClientConfig::CONTROL_BYTES_MAX),
         progress: Progress::new(args.quiet),
-        topic: TopicName::new(&args.topic),
+        topic: TopicName::new(
+            args.name
+                .as_ref()
+                .or(args.topic.as_ref())
+                .expect("clap requires one"),
+        ),
         headers: headers.collect(),
         next: 0,
         waiting: None,
@@ -160,7 +172,7 @@ impl Work<'_> {
     async fn run(mut self, mut lines: Lines) -> Result<ExitCode, CommandError> {
         let mut input = read_input();
         let unsent = self.driver.unsent();
-        let mut ended = None;
+        let (mut ended, mut must_look_up, mut is_new) = (None, !self.args.quiet, false);
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut tick = tokio::time::interval(progress::INTERVAL);
         let patience = Duration::from_millis(self.args.delivery_timeout_ms);
@@ -191,7 +203,15 @@ impl Work<'_> {
                     self.driver.machine_now().0.flush();
                 }
                 chunk = next_chunk(&mut input, &unsent), if may_read => match chunk {
-                    Some(chunk) => lines.push(&chunk?),
+                    Some(chunk) => {
+                        if std::mem::take(&mut must_look_up) {
+                            tokio::select! {
+                                _ = interrupts.recv() => return Ok(ExitCode::from(INTERRUPTED)),
+                                is_missing = self.is_topic_missing() => is_new = is_missing?,
+                            }
+                        }
+                        lines.push(&chunk?);
+                    }
                     None => {
                         lines.end();
                         if let Err(error) = self.send_lines(&mut lines) {
@@ -212,12 +232,20 @@ impl Work<'_> {
                 bytes = self.driver.finish(patience) => self.progress.unsent(bytes),
             }
         }
-        self.progress.summary(&self.topic);
+        self.progress.summary(&self.topic, is_new);
         match ended {
             Some(Ended::Failed(error)) => Err(error),
             Some(Ended::Interrupted) => Ok(ExitCode::from(INTERRUPTED)),
             _ if self.progress.has_failures() => Ok(ExitCode::FAILURE),
             _ => Ok(ExitCode::SUCCESS),
+        }
+    }
+
+    /// The producer's own metadata request would create the topic. It also reports every other problem better.
+    async fn is_topic_missing(&self) -> Result<bool, CommandError> {
+        match self.args.bootstrap.partitions(&self.topic, &[]).await {
+            Err(error @ (CommandError::Unreachable { .. } | CommandError::Said(_))) => Err(error),
+            found => Ok(matches!(found, Err(CommandError::NoTopic { .. }))),
         }
     }
 
@@ -264,11 +292,14 @@ impl Work<'_> {
                 (Some(line.slice(..at)), line.slice(at + separator.len()..))
             }
         };
+        let null = self.args.null_literal.as_ref();
+        let is_set = |field: &Bytes| null.is_none_or(|null| field != null.as_bytes());
         Ok(ProduceRecord {
             partition: self.args.partition,
-            key,
+            key: key.filter(is_set),
+            value: Some(value).filter(is_set),
             headers: self.headers.clone(),
-            ..ProduceRecord::new(self.topic.clone(), value, self.next)
+            ..ProduceRecord::new(self.topic.clone(), Bytes::new(), self.next)
         })
     }
 

@@ -11,7 +11,7 @@ use seedlog_core::{
 };
 
 use crate::cli::{
-    output::{complain, remark},
+    output::{complain, records, remark},
     troubles::Troubles,
 };
 
@@ -134,15 +134,21 @@ impl Progress {
     }
 
     /// Says what came of it all.
-    pub(super) fn summary(&self, topic: &TopicName) {
+    pub(super) fn summary(&self, topic: &TopicName, is_new: bool) {
         if self.quiet {
             return;
         }
         self.erase();
         let took = self.started.elapsed();
         let sent = self.delivered + self.unacknowledged;
+        if is_new && sent > 0 {
+            remark(format_args!(
+                "topic {topic} did not exist; the broker created it with its defaults"
+            ));
+        }
         let mut text = format!(
-            "{sent} records sent to {topic} in {:.1} s",
+            "{} sent to {topic} in {:.1} s",
+            records(sent),
             took.as_secs_f64()
         );
         for (count, what) in [

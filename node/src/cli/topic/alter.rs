@@ -19,7 +19,7 @@ pub(in crate::cli) struct AlterArgs {
     #[command(flatten)]
     names: Names,
     /// The new total number of partitions; it can only grow, and keys then map to different partitions
-    #[arg(long, value_name = "N", group = "change")]
+    #[arg(short, long, value_name = "N", group = "change")]
     partitions: Option<i32>,
     /// Set a topic config; repeatable
     #[arg(long = "config", value_name = "NAME=VALUE", value_parser = setting, group = "change")]

@@ -1,6 +1,8 @@
 //! `seedlog topic`: create, list, describe, alter and delete topics.
 
 mod alter;
+mod offsets;
+mod reassign;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,10 +21,12 @@ use seedlog_core::{
     protocol::ErrorCode,
 };
 
+use self::offsets::Extents;
 use super::{
-    bootstrap::{Bootstrap, CommandError, block_on, unexpected},
+    bootstrap::{Bootstrap, CommandError, block_on, exit_status, unexpected},
     json,
-    output::{complain, escaped, print},
+    listing::Listing,
+    output::{cell, complain, escaped, print},
 };
 
 /// Commands about topics.
@@ -45,6 +49,12 @@ pub(super) enum TopicCommand {
     Alter(alter::AlterArgs),
     /// Delete topics and all their records
     Delete(DeleteArgs),
+    /// Delete the oldest records of a topic
+    Trim(offsets::TrimArgs),
+    /// Change a topic's replication factor, or move partitions; the moves go on after the command has exited
+    Reassign(reassign::ReassignArgs),
+    /// List the reassignments in progress
+    Reassignments(Listing),
 }
 
 /// The topics of a command.
@@ -85,10 +95,10 @@ pub(super) struct CreateArgs {
     #[command(flatten)]
     names: Names,
     /// The number of partitions
-    #[arg(long, value_name = "N")]
+    #[arg(short, long, value_name = "N")]
     partitions: Option<i32>,
     /// The number of replicas of each partition
-    #[arg(long, value_name = "N")]
+    #[arg(short, long, value_name = "N")]
     replication_factor: Option<i16>,
     /// A topic config; repeatable
     #[arg(long = "config", value_name = "NAME=VALUE", value_parser = setting)]
@@ -119,6 +129,9 @@ pub(super) struct DescribeArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
+    /// Also show each partition's start offset, end offset and size in bytes
+    #[arg(long)]
+    offsets: bool,
     #[command(flatten)]
     names: Names,
     #[command(flatten)]
@@ -138,7 +151,7 @@ pub(super) struct DeleteArgs {
 }
 
 /// Reads `NAME=VALUE`.
-fn setting(text: &str) -> Result<(String, String), String> {
+pub(super) fn setting(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
             Ok((name.trim().to_owned(), value.to_owned()))
@@ -155,19 +168,14 @@ pub(super) fn run(command: &TopicCommand) -> ExitCode {
             TopicCommand::Describe(args) => describe(args).await,
             TopicCommand::Alter(args) => alter::run(args).await,
             TopicCommand::Delete(args) => delete(args).await,
+            TopicCommand::Trim(args) => offsets::trim(args).await,
+            TopicCommand::Reassign(args) => reassign::run(args).await,
+            TopicCommand::Reassignments(listing) => reassign::list(listing).await,
         }
     });
     match ended {
-        Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        // Whoever reads the output has seen enough.
-        Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            complain(error);
-            ExitCode::FAILURE
-        }
+        other => exit_status(other.map(drop)),
     }
 }
 
@@ -273,13 +281,24 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
             _ => return Err(unexpected()),
         }
     };
-    write_described(&mut io::stdout().lock(), &cluster, &configs, args.json)
+    let extents = match args.offsets {
+        true => Some(Extents::fetch(&args.bootstrap, &cluster).await?),
+        false => None,
+    };
+    write_described(
+        &mut io::stdout().lock(),
+        &cluster,
+        &configs,
+        extents.as_ref(),
+        args.json,
+    )
 }
 
 fn write_described(
     out: &mut impl Write,
     cluster: &Cluster,
     configs: &BTreeMap<ConfigResource, Result<Vec<ConfigEntry>, ApiError>>,
+    extents: Option<&Extents>,
     is_json: bool,
 ) -> Result<bool, CommandError> {
     let mut documents = Vec::new();
@@ -302,11 +321,18 @@ fn write_described(
         }
         let configs = configs.get(&ConfigResource::Topic(name.clone()));
         if is_json {
-            documents.push(json::described_topic(
-                name,
-                topic,
-                configs.and_then(|result| result.as_ref().ok()),
-            ));
+            let configs = configs.and_then(|result| result.as_ref().ok());
+            let mut document = json::described_topic(name, topic, configs);
+            for (at, index) in topic.partitions.keys().enumerate() {
+                let values = extents.into_iter().flat_map(|it| it.of(name, *index));
+                for (field, value) in ["start_offset", "end_offset", "size"]
+                    .into_iter()
+                    .zip(values)
+                {
+                    document["partitions"][at][field] = value.into();
+                }
+            }
+            documents.push(document);
             continue;
         }
         let own = match configs {
@@ -314,7 +340,7 @@ fn write_described(
             Some(Err(error)) => format!("({error})"),
             None => String::new(),
         };
-        write_topic(out, &escaped(name), topic, &escaped(own))?;
+        write_topic(out, name, topic, &escaped(own), extents)?;
     }
     if is_json {
         json::print(documents)?;
@@ -325,10 +351,12 @@ fn write_described(
 /// Writes what Kafka's own tool writes, so that scripts that read it still work.
 fn write_topic(
     out: &mut impl Write,
-    name: &str,
+    topic_name: &TopicName,
     topic: &TopicMetadata,
     own: &str,
+    extents: Option<&Extents>,
 ) -> io::Result<()> {
+    let name = &escaped(topic_name);
     let first = topic.partitions.values().next();
     let replicas = first.map_or(0, |partition| partition.replicas.len());
     let count = topic.partitions.len();
@@ -339,6 +367,13 @@ fn write_topic(
     )?;
     for (number, partition) in &topic.partitions {
         write_partition(out, name, *number, partition)?;
+        if let Some([start, end, size]) = extents.map(|it| it.of(topic_name, *number).map(cell)) {
+            write!(
+                out,
+                "\tStartOffset: {start}\tEndOffset: {end}\tSize: {size}"
+            )?;
+        }
+        writeln!(out)?;
     }
     Ok(())
 }
@@ -352,7 +387,7 @@ fn write_partition(
     let leader = partition
         .leader
         .map_or_else(|| "none".to_owned(), |id| id.to_string());
-    writeln!(
+    write!(
         out,
         "\tTopic: {name}\tPartition: {number}\tLeader: {leader}\tReplicas: {}\tIsr: {}",
         ids(&partition.replicas),

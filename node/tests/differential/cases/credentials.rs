@@ -1,4 +1,4 @@
-//! SASL requests on a plaintext listener, and rejected changes of SCRAM credentials.
+//! SASL and delegation token requests on a plaintext listener, and rejected changes of SCRAM credentials.
 
 use serde_json::json;
 
@@ -10,6 +10,16 @@ const DESCRIBE: &str = "DescribeUserScramCredentials";
 pub(crate) fn add(cases: &mut Cases<'_>) {
     for api in ["SaslHandshake", "SaslAuthenticate"] {
         cases.every_version(api, "plaintext_listener", move |run, version| {
+            run.send(api, version, json!({}));
+        });
+    }
+    for api in [
+        "CreateDelegationToken",
+        "RenewDelegationToken",
+        "ExpireDelegationToken",
+        "DescribeDelegationToken",
+    ] {
+        cases.every_version(api, "anonymous_client", move |run, version| {
             run.send(api, version, json!({}));
         });
     }

@@ -41,6 +41,7 @@ pub struct Applications {
     logs: PathBuf,
     started: AtomicUsize,
     config: Option<PathBuf>,
+    java_options: Vec<String>,
 }
 
 impl Applications {
@@ -55,6 +56,7 @@ impl Applications {
             logs: logs.to_owned(),
             started: AtomicUsize::new(0),
             config: None,
+            java_options: Vec::new(),
         }
     }
 
@@ -62,6 +64,12 @@ impl Applications {
     #[must_use]
     pub fn with_config(mut self, file: PathBuf) -> Self {
         self.config = Some(file);
+        self
+    }
+
+    #[must_use]
+    pub fn with_java_option(mut self, option: String) -> Self {
+        self.java_options.push(option);
         self
     }
 
@@ -174,6 +182,7 @@ impl Applications {
         let mut command = Command::new("java");
         command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
         command
+            .args(&self.java_options)
             .args(["-cp", &format!("{0}/java:{0}/jars/*", self.tools.display())])
             .args(arguments);
         command
@@ -268,7 +277,17 @@ impl Running {
 
     /// The records printed so far.
     pub fn deliveries(&mut self) -> Vec<Delivery> {
-        self.output()
+        self.status();
+        self.deliveries_so_far()
+    }
+
+    pub fn is_running(&mut self) -> bool {
+        matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Like [`Self::deliveries`], for a process that may have failed or printed bytes that are not text.
+    pub fn deliveries_so_far(&self) -> Vec<Delivery> {
+        String::from_utf8_lossy(&fs::read(&self.stdout).expect("the output exists"))
             .split_inclusive('\n')
             .filter_map(|line| Delivery::parse(line.strip_suffix('\n')?))
             .collect()

@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::{paths, raw::Connection};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+const QUICK_JVM: &[&str] = &["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
 /// A broker's default flush policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,6 +93,15 @@ impl Site {
         binary.clone_into(&mut self.binary);
     }
 
+    /// Sets variables from the next start on.
+    pub fn set_environment(&mut self, variables: &[(&'static str, PathBuf)]) {
+        self.environment = variables.to_vec();
+    }
+
+    pub fn environment(&self) -> Vec<(&'static str, PathBuf)> {
+        self.environment.clone()
+    }
+
     /// Where the broker listens, whatever it advertises.
     pub fn address(&self) -> SocketAddr {
         self.address
@@ -99,7 +109,7 @@ impl Site {
 
     /// Appends lines to `server.properties`, where the last value of a setting counts.
     pub fn configure(&self, lines: &str) {
-        let file = self.folder.join("server.properties");
+        let file = self.settings_file();
         let settings = fs::read_to_string(&file).expect("the site has settings");
         fs::write(file, format!("{settings}{lines}\n"))
             .expect("a file below target/ can be written");
@@ -165,7 +175,7 @@ impl Site {
         command
             .envs(self.environment.iter().cloned())
             .args(["start", "--config"])
-            .arg(self.folder.join("server.properties"));
+            .arg(self.settings_file());
         Process::spawn(command.stdout(Stdio::piped()).stderr(self.log_file()))
     }
 
@@ -186,45 +196,53 @@ impl Site {
 
     /// Starts Apache Kafka, on a folder that is formatted for it first, and does not wait for it.
     pub fn launch_kafka(&self, distribution: &Path) -> Process {
-        self.launch_kafka_with(
-            distribution,
-            &["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"],
-        )
+        self.launch_kafka_with(distribution, QUICK_JVM)
     }
 
     /// Like [`Self::launch_kafka`], with other JVM options than those for a quick start.
     pub fn launch_kafka_with(&self, distribution: &Path, options: &[&str]) -> Process {
-        let java = || {
-            let mut command = Command::new("java");
-            command.args(options).arg("-cp");
-            command
-                .arg(distribution.join("jars/*"))
-                .stdin(Stdio::null())
-                .stdout(self.log_file())
-                .stderr(self.log_file());
-            command
-        };
-        let settings = self.folder.join("server.properties");
-        if !self.folder.join("data/meta.properties").exists() {
-            let mut format = java();
-            format
-                .args([
-                    "kafka.tools.StorageTool",
-                    "format",
-                    "-t",
-                    "MkU3OEVBNTcwNTJENDM2Qg",
-                    "-c",
-                ])
-                .arg(&settings);
-            assert!(
-                format.status().expect("java starts").success(),
-                "see {}",
-                self.log().display()
-            );
+        self.format_kafka(distribution, &[]);
+        Process::spawn(
+            self.java(distribution, options)
+                .arg("kafka.Kafka")
+                .arg(self.settings_file()),
+        )
+    }
+
+    /// Runs Kafka's storage tool with further arguments, unless the log directory is formatted.
+    pub fn format_kafka(&self, distribution: &Path, arguments: &[&str]) {
+        if self.log_dir().join("meta.properties").exists() {
+            return;
         }
-        let mut start = java();
-        start.arg("kafka.Kafka").arg(&settings);
-        Process::spawn(&mut start)
+        let mut format = self.java(distribution, QUICK_JVM);
+        format.args([
+            "kafka.tools.StorageTool",
+            "format",
+            "-t",
+            "MkU3OEVBNTcwNTJENDM2Qg",
+            "-c",
+        ]);
+        let status = format.arg(self.settings_file()).args(arguments).status();
+        assert!(
+            status.expect("java starts").success(),
+            "see {}",
+            self.log().display()
+        );
+    }
+
+    fn java(&self, distribution: &Path, options: &[&str]) -> Command {
+        let mut command = Command::new("java");
+        command
+            .args(options)
+            .arg("-cp")
+            .arg(distribution.join("jars/*"));
+        command.envs(self.environment()).stdin(Stdio::null());
+        command.stdout(self.log_file()).stderr(self.log_file());
+        command
+    }
+
+    fn settings_file(&self) -> PathBuf {
+        self.folder.join("server.properties")
     }
 
     /// Where the broker's log of all its runs is.

@@ -6,6 +6,7 @@ pub mod application;
 pub mod broker;
 pub mod client;
 pub mod features;
+pub mod issuer;
 pub mod links;
 pub mod paths;
 pub mod preload;

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -19,16 +20,40 @@ int fsync(int descriptor) { return gated("fsync", descriptor); }
 
 int fdatasync(int descriptor) { return gated("fdatasync", descriptor); }
 
+// Finds the line `NAME CANONICAL_NAME DELAY_MS ADDRESS...`.
+static int find(const char *name, char *line, int size) {
+    if (strcmp(name, "headless.test") == 0) {
+        return snprintf(line, size, "%s %s 0 127.0.0.1 127.0.0.2 127.0.0.3", name, name);
+    }
+    const char *path = getenv("NAME_TABLE");
+    FILE *table = path ? fopen(path, "re") : NULL;
+    int is_found = 0;
+    while (table && !is_found && fgets(line, size, table)) {
+        is_found = strncmp(line, name, strlen(name)) == 0 && line[strlen(name)] == ' ';
+    }
+    if (table) {
+        fclose(table);
+    }
+    return is_found;
+}
+
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **list) {
     int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = dlsym(RTLD_NEXT, "getaddrinfo");
-    if (!name || strcmp(name, "headless.test") != 0) {
-        return real(name, service, hints, list);
+    char line[1024], *rest = line;
+    if (!name || !find(name, line, sizeof line)) {
+        return name && strstr(name, ".test") ? EAI_NONAME : real(name, service, hints, list);
     }
-    const char *addresses[] = {"127.0.0.1", "127.0.0.2", "127.0.0.3"};
-    for (int at = 0; at < 3; at++) {
-        int error = real(addresses[at], service, hints, list);
+    strsep(&rest, " ");
+    const char *canonical = strsep(&rest, " ");
+    usleep(1000 * atoi(strsep(&rest, " ")));
+    for (const char *address; (address = strsep(&rest, " \n")) && *address;) {
+        int error = real(address, service, hints, list);
         if (error) {
             return error;
+        }
+        if ((*list)->ai_canonname) {
+            free((*list)->ai_canonname);
+            (*list)->ai_canonname = strdup(canonical);
         }
         while (*list) {
             list = &(*list)->ai_next;

@@ -1,4 +1,4 @@
-//! Gives a broker process a disk that can hang and a name with three addresses, through `LD_PRELOAD`.
+//! Gives a broker process a disk that can hang and a name server of its own, through `LD_PRELOAD`.
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -21,6 +21,35 @@ impl Disk {
 
     pub fn resume(&self) {
         fs::remove_file(&self.gate).expect("the disk hangs");
+    }
+}
+
+/// What the name server appends to a name to make it canonical.
+pub const DOMAIN: &str = ".cluster.test";
+
+/// The name server of some nodes. It fails for every name in `.test` that is not set.
+#[derive(Debug)]
+pub struct Names(PathBuf);
+
+impl Names {
+    pub fn install(sites: &mut [Site]) -> Self {
+        let table = sites[0].log().with_file_name("names");
+        for site in sites {
+            install(site);
+            site.environment.push(("NAME_TABLE", table.clone()));
+        }
+        Self(table)
+    }
+
+    /// Each entry has a name, the duration of its lookup in milliseconds, and its addresses separated by spaces.
+    pub fn set(&self, entries: &[(&str, u32, &str)]) {
+        let lines = entries
+            .iter()
+            .map(|(name, delay, addresses)| format!("{name} {name}{DOMAIN} {delay} {addresses}\n"));
+        let next = self.0.with_extension("next");
+        fs::write(&next, lines.collect::<String>())
+            .and_then(|()| fs::rename(next, &self.0))
+            .expect("a file below target/ can be written");
     }
 }
 

@@ -15,7 +15,7 @@ impl Fetching {
         self.last_round
             || self.is_telling
             || is_empty
-            || self.bytes >= self.least()
+            || self.bytes + self.padding >= self.least()
             || (reads_near && self.tells_high_watermark(&self.places))
     }
 
@@ -107,13 +107,17 @@ impl Fetching {
             return true;
         }
         let ahead = match partitions.read(&mut context, slot, request) {
+            Some(ReadOutcome::Ready(slice)) if slice.size > 0 && slice.next_offset < limit => {
+                slice.size.max(request.max_bytes as usize)
+            }
             Some(ReadOutcome::Ready(slice)) => slice.size,
             // Whatever else it is, the whole Fetch has to look at it.
             Some(ReadOutcome::Pending | ReadOutcome::Failed(_)) | None => return true,
         };
         self.bytes = self.bytes - self.places[at].bytes + ahead;
         self.places[at].bytes = ahead;
-        self.bytes >= self.least()
+        self.padding -= std::mem::take(&mut self.places[at].padding);
+        self.bytes + self.padding >= self.least()
             || (services.reads_near && self.tells_high_watermark(&self.places[at..=at]))
     }
 }

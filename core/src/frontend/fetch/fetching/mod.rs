@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
-use super::{Key, NodeId, Place, READ_COMMITTED, preferred};
+use super::{Key, NodeId, Place, READ_COMMITTED, empty_batches, preferred};
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
@@ -23,8 +23,6 @@ use crate::{
 
 /// From this version a consumer may read from followers (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
-/// `fetch.max.bytes`: the most bytes of one answer, whatever the client asks for.
-const RESPONSE_BYTES_MAX: usize = 55 * 1024 * 1024;
 
 /// What a request says of itself and of all its partitions.
 #[derive(Debug)]
@@ -41,7 +39,7 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(call: Call, request: &FetchRequest) -> Self {
+    pub(super) fn new(call: Call, request: &FetchRequest, response_bytes_max: usize) -> Self {
         let reader = if request.replica_id >= 0 {
             Reader::Follower(NodeId(request.replica_id))
         } else {
@@ -53,7 +51,9 @@ impl Sender {
             reader,
             replica_epoch: request.replica_epoch,
             least_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
-            most_bytes: usize::try_from(request.max_bytes).unwrap_or(0),
+            most_bytes: usize::try_from(request.max_bytes)
+                .unwrap_or(0)
+                .min(response_bytes_max),
             is_read_committed: request.isolation_level == READ_COMMITTED && request.replica_id < 0,
             subject: None,
             quota: None,
@@ -117,6 +117,8 @@ pub(super) struct Fetching {
     /// The place being read, or to be read next.
     cursor: usize,
     bytes: usize,
+    /// The sum of the places' padding.
+    padding: usize,
     /// How many of those bytes are in memory rather than file ranges.
     memory: usize,
     /// Whether there is something that the reader must see in any case.
@@ -146,6 +148,7 @@ impl Fetching {
             is_noted: false,
             cursor: 0,
             bytes: 0,
+            padding: 0,
             memory: 0,
             is_telling: false,
             has_waited: false,
@@ -175,6 +178,7 @@ impl Fetching {
         self.by_slot.clear();
         self.cursor = 0;
         self.bytes = 0;
+        self.padding = 0;
         self.memory = 0;
         self.is_telling = false;
         self.has_waited = false;
@@ -210,8 +214,11 @@ impl Fetching {
         self.cursor >= self.places.len()
     }
 
-    /// Goes on to the next place.
+    /// Goes on to the next place, unless the last read found only empty batches.
     pub(super) fn next_place(&mut self, now: Instant, throttle: &mut Throttle) {
+        if std::mem::take(&mut self.places[self.cursor].reads_on) {
+            return;
+        }
         if let Some(limit) = self.limit.take() {
             let bytes = self.places[self.cursor].bytes;
             throttle.charge(now, limit, bytes);
@@ -342,7 +349,15 @@ impl Fetching {
             return Ok(None);
         }
         let limit = place.isolate(partition, limit);
-        Ok(Some((limit, partition.high_watermark())))
+        place.hides_empty_batches =
+            self.sender.follower().is_none() && partition.log().may_have_gaps();
+        // With nothing settled, the log returns bytes and never a file range.
+        let settled = if place.hides_empty_batches {
+            0
+        } else {
+            partition.high_watermark()
+        };
+        Ok(Some((limit, settled)))
     }
 
     /// Takes note that the first round is over; returns whether it was before.
@@ -353,12 +368,11 @@ impl Fetching {
     /// Returns what to read at a place; nothing is below its limit yet.
     fn read_request(&self, at: usize, id: ReadId) -> ReadRequest {
         let wanted = &self.places[at].wanted;
-        let total = self.sender.most_bytes.min(RESPONSE_BYTES_MAX);
-        let left = total.saturating_sub(self.bytes);
+        let left = self.sender.most_bytes.saturating_sub(self.bytes);
         let partition = usize::try_from(wanted.partition_max_bytes).unwrap_or(0);
         ReadRequest {
             id,
-            offset: wanted.fetch_offset,
+            offset: self.places[at].position,
             max_bytes: u32::try_from(left.min(partition)).unwrap_or(u32::MAX),
             // KIP-74: the first batch of the answer comes whole, however large.
             min_one_batch: self.bytes == 0 && !self.sender.is_over_quota,
@@ -369,6 +383,7 @@ impl Fetching {
 
     /// Takes what was read at the cursor.
     pub(super) fn fill(&mut self, services: &Services<'_>, result: Result<FetchSlice, ReadError>) {
+        let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
         let place = &mut self.places[self.cursor];
         let partition = place
             .slot
@@ -376,11 +391,24 @@ impl Fetching {
             .and_then(|slot| services.partitions.get(slot));
         match result {
             Ok(FetchSlice {
-                parts,
-                size,
+                mut parts,
+                mut size,
                 next_offset,
                 ..
             }) => {
+                if place.hides_empty_batches
+                    && let Some(last) = empty_batches::remove(&mut parts)
+                {
+                    if parts.is_empty() && next_offset < place.limit {
+                        (place.position, place.reads_on) = (next_offset, true);
+                        return;
+                    }
+                    // Only an empty batch can take the consumer to the end of the log.
+                    if parts.is_empty() {
+                        parts.push(Part::Bytes(last));
+                    }
+                    size = parts.iter().map(Part::len).sum();
+                }
                 if size > 0
                     && let Err(code) = place.list_aborted(partition, next_offset)
                 {
@@ -402,6 +430,10 @@ impl Fetching {
                 self.memory += parts.iter().map(Part::memory).sum::<usize>();
                 place.parts = parts;
                 self.bytes += size;
+                if self.bytes > 0 && next_offset < place.limit {
+                    place.padding = max_bytes.saturating_sub(size);
+                    self.padding += place.padding;
+                }
             }
             Err(ReadError::OutOfRange { .. }) => self.refuse(ErrorCode::OffsetOutOfRange),
             Err(ReadError::NotOpen) => self.refuse(ErrorCode::NotLeaderOrFollower),

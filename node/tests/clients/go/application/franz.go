@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 )
 
 func franzTopics(ctx context.Context, brokers []string, _ []string) {
@@ -14,6 +15,14 @@ func franzTopics(ctx context.Context, brokers []string, _ []string) {
 	for _, topic := range must(kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)).Topics {
 		fmt.Println(*topic.Topic)
 	}
+}
+
+func franzVersion(ctx context.Context, brokers []string, _ []string) {
+	client := franzClient(kgo.SeedBrokers(brokers...))
+	defer client.Close()
+	request := kmsg.NewPtrApiVersionsRequest()
+	request.ClientSoftwareName, request.ClientSoftwareVersion = "tests", "1"
+	fmt.Println(kversion.FromApiVersionsResponse(must(request.RequestWith(ctx, client))).VersionGuess())
 }
 
 func franzProduce(ctx context.Context, brokers []string, arguments []string) {

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
+	"net/http"
 	"os"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
@@ -32,10 +36,24 @@ func franzClient(options ...kgo.Opt) *kgo.Client {
 	switch settings["sasl.mechanism"] {
 	case "PLAIN":
 		options = append(options, kgo.SASL(plain.Auth{User: login.User, Pass: login.Pass}.AsMechanism()))
+	case "OAUTHBEARER":
+		options = append(options, kgo.SASL(oauth.Oauth(func(context.Context) (oauth.Auth, error) { return token(settings), nil })))
 	case "SCRAM-SHA-256":
 		options = append(options, kgo.SASL(login.AsSha256Mechanism()))
 	case "SCRAM-SHA-512":
 		options = append(options, kgo.SASL(login.AsSha512Mechanism()))
 	}
 	return must(kgo.NewClient(options...))
+}
+
+// franz-go leaves the client credentials grant to the application.
+func token(settings map[string]string) oauth.Auth {
+	form := strings.NewReader("grant_type=client_credentials")
+	request := must(http.NewRequest("POST", settings["sasl.oauthbearer.token.endpoint.url"], form))
+	request.SetBasicAuth(settings["sasl.oauthbearer.client.id"], settings["sasl.oauthbearer.client.secret"])
+	response := must(http.DefaultClient.Do(request))
+	defer response.Body.Close()
+	var fields map[string]string
+	check(json.NewDecoder(response.Body).Decode(&fields))
+	return oauth.Auth{Token: fields["access_token"]}
 }

@@ -1,0 +1,56 @@
+//! The four delegation token APIs respond as Kafka does without `delegation.token.secret.key`.
+//!
+//! Clients guess the broker's release from the APIs that it lists, so these cannot be left out.
+
+use crate::{
+    forwarding::Principal,
+    protocol::{
+        ErrorCode, KafkaString, RequestBody, ResponseBody,
+        messages::{
+            CreateDelegationTokenResponseData, DescribeDelegationTokenResponseData,
+            ExpireDelegationTokenResponseData, RenewDelegationTokenResponseData,
+        },
+    },
+};
+
+const NO_TIMESTAMP: i64 = -1;
+const USER: KafkaString = KafkaString::from_static("User");
+
+pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) -> ResponseBody {
+    let is_anonymous = *requester == Principal::anonymous();
+    let (error, expiry) = if is_anonymous {
+        (ErrorCode::DelegationTokenRequestNotAllowed, NO_TIMESTAMP)
+    } else {
+        (ErrorCode::DelegationTokenAuthDisabled, 0)
+    };
+    match body {
+        RequestBody::CreateDelegationToken(request) => {
+            let name = KafkaString::from(requester.name.clone());
+            let owner = request.owner_principal_name.filter(|it| !it.is_empty());
+            let mut response = CreateDelegationTokenResponseData::default()
+                .with_error_code(error.code())
+                .with_principal_type(USER)
+                .with_principal_name(owner.unwrap_or_else(|| name.clone()))
+                .with_issue_timestamp_ms(expiry)
+                .with_expiry_timestamp_ms(expiry)
+                .with_max_timestamp_ms(expiry);
+            if version >= 3 {
+                response.token_requester_principal_type = USER;
+                response.token_requester_principal_name = name;
+            }
+            response.into()
+        }
+        RequestBody::RenewDelegationToken(_) => RenewDelegationTokenResponseData::default()
+            .with_error_code(error.code())
+            .with_expiry_timestamp_ms(expiry)
+            .into(),
+        RequestBody::ExpireDelegationToken(_) => ExpireDelegationTokenResponseData::default()
+            .with_error_code(error.code())
+            .with_expiry_timestamp_ms(expiry)
+            .into(),
+        RequestBody::DescribeDelegationToken(_) => DescribeDelegationTokenResponseData::default()
+            .with_error_code(error.code())
+            .into(),
+        other => unreachable!("{} is no delegation token API", other.api()),
+    }
+}

@@ -1,0 +1,323 @@
+//! `seedlog acl`: add, remove and list ACLs.
+
+use std::collections::BTreeSet;
+
+use clap::{Subcommand, ValueEnum};
+use seedlog_core::protocol::messages::{
+    CreateAclsRequestData, DeleteAclsRequestData, DescribeAclsRequestData,
+    create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
+};
+
+use super::{
+    bootstrap::{Bootstrap, CommandError},
+    extended_session::{ExtendedSession, check, wire},
+    listing::{Listing, print_listing},
+    output::print,
+};
+
+// Kafka's codes, and their names from code 2 on.
+const ANY: i8 = 1;
+const TOPIC: i8 = 2;
+const GROUP: i8 = 3;
+const CLUSTER: i8 = 4;
+const TRANSACTIONAL_ID: i8 = 5;
+const RESOURCES: &[&str] = &[
+    "topic",
+    "group",
+    "cluster",
+    "transactional-id",
+    "delegation-token",
+    "user",
+];
+const LITERAL: i8 = 3;
+const PREFIXED: i8 = 4;
+const PATTERNS: &[&str] = &["match", "literal", "prefixed"];
+const DENY: i8 = 2;
+const ALLOW: i8 = 3;
+const PERMISSIONS: &[&str] = &["deny", "allow"];
+
+#[derive(Debug, Subcommand)]
+pub(super) enum AclCommand {
+    /// Allow or deny operations on resources
+    #[command(after_help = "Examples:
+  seedlog acl add alice --producer --consumer --topic shop. --group shop. --prefixed
+  seedlog acl add bob --deny --operation delete --topic '*'")]
+    Add(ChangeArgs),
+    /// Remove the ACLs that `add` creates from the same options; fails if there are none
+    Remove(ChangeArgs),
+    /// List ACLs
+    List(ListArgs),
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Operation {
+    All = 2,
+    Read,
+    Write,
+    Create,
+    Delete,
+    Alter,
+    Describe,
+    ClusterAction,
+    DescribeConfigs,
+    AlterConfigs,
+    IdempotentWrite,
+    CreateTokens,
+    DescribeTokens,
+    TwoPhaseCommit,
+}
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("resource").required(true).multiple(true))]
+#[command(group = clap::ArgGroup::new("rights").required(true).multiple(true))]
+pub(super) struct ChangeArgs {
+    /// A user name, or a principal such as User:alice or User:*
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// A topic, or * for all; repeatable
+    #[arg(short, long = "topic", value_name = "TOPIC", group = "resource")]
+    topics: Vec<String>,
+    /// A consumer group, or * for all; repeatable
+    #[arg(short, long = "group", value_name = "GROUP", group = "resource")]
+    groups: Vec<String>,
+    /// A transactional id, or * for all; repeatable
+    #[arg(long = "transactional-id", value_name = "ID", group = "resource")]
+    transactional_ids: Vec<String>,
+    /// The cluster
+    #[arg(long, group = "resource", requires = "operations")]
+    cluster: bool,
+    /// The names are prefixes
+    #[arg(long)]
+    prefixed: bool,
+    /// An operation on every named resource; repeatable, or comma-separated
+    #[arg(
+        long = "operation",
+        value_name = "OPERATION",
+        value_delimiter = ',',
+        ignore_case = true,
+        group = "rights"
+    )]
+    operations: Vec<Operation>,
+    /// Write, describe and create the topics; write and describe the transactional ids
+    #[arg(long, group = "rights", requires = "topics")]
+    producer: bool,
+    /// Read and describe the topics; read the groups
+    #[arg(long, group = "rights", requires = "topics")]
+    consumer: bool,
+    /// Deny instead of allow
+    #[arg(long)]
+    deny: bool,
+    /// The client's IP address
+    #[arg(long, default_value = "*")]
+    host: String,
+    #[command(flatten)]
+    bootstrap: Bootstrap,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ListArgs {
+    /// Only the ACLs of this user or principal
+    #[arg(value_parser = principal)]
+    principal: Option<String>,
+    #[command(flatten)]
+    listing: Listing,
+}
+
+fn principal(text: &str) -> Result<String, &'static str> {
+    match text {
+        "" => Err("expected a user name"),
+        // The name of a service account often has colons.
+        _ if text.starts_with("User:") || text.starts_with("Group:") => Ok(text.to_owned()),
+        _ => Ok(format!("User:{text}")),
+    }
+}
+
+fn name(names: &[&str], code: i8) -> String {
+    let found = usize::try_from(i16::from(code) - 2)
+        .ok()
+        .and_then(|at| names.get(at));
+    found.map_or_else(|| code.to_string(), |name| (*name).to_owned())
+}
+
+fn operation_name(code: i8) -> String {
+    let found = Operation::value_variants()
+        .iter()
+        .find(|it| **it as i8 == code);
+    let found = found.and_then(ValueEnum::to_possible_value);
+    found.map_or_else(|| code.to_string(), |value| value.get_name().to_owned())
+}
+
+fn describe(acl: &AclCreation) -> String {
+    format!(
+        "{} {} {} on {} {} {} from host {}",
+        name(PERMISSIONS, acl.permission_type),
+        acl.principal,
+        operation_name(acl.operation),
+        name(PATTERNS, acl.resource_pattern_type),
+        name(RESOURCES, acl.resource_type),
+        acl.resource_name,
+        acl.host
+    )
+}
+
+impl ChangeArgs {
+    fn acls(&self) -> Result<Vec<AclCreation>, CommandError> {
+        use Operation::{Create, Describe, Read, Write};
+        let cluster = Vec::from_iter(self.cluster.then(|| "kafka-cluster".to_owned()));
+        let resources: [(i8, &[String], &[Operation], &[Operation]); 4] = [
+            (
+                TOPIC,
+                &self.topics,
+                &[Write, Describe, Create],
+                &[Read, Describe],
+            ),
+            (GROUP, &self.groups, &[], &[Read]),
+            (
+                TRANSACTIONAL_ID,
+                &self.transactional_ids,
+                &[Write, Describe],
+                &[],
+            ),
+            (CLUSTER, &cluster, &[], &[]),
+        ];
+        let mut acls = Vec::new();
+        for (resource, names, of_producer, of_consumer) in resources {
+            let operations = self
+                .operations
+                .iter()
+                .chain(of_producer.iter().filter(|_| self.producer))
+                .chain(of_consumer.iter().filter(|_| self.consumer));
+            let operations: BTreeSet<i8> = operations.map(|it| *it as i8).collect();
+            if operations.is_empty() && !names.is_empty() {
+                let text = format!("--{} needs an --operation", name(RESOURCES, resource));
+                return Err(CommandError::Said(text.into()));
+            }
+            let is_prefix = self.prefixed && resource != CLUSTER;
+            let acl = AclCreation::default()
+                .with_principal(wire(&self.principal))
+                .with_host(wire(&self.host))
+                .with_permission_type(if self.deny { DENY } else { ALLOW })
+                .with_resource_type(resource);
+            for name in names {
+                let pattern = if is_prefix && name != "*" {
+                    PREFIXED
+                } else {
+                    LITERAL
+                };
+                let acl = acl
+                    .clone()
+                    .with_resource_name(wire(name))
+                    .with_resource_pattern_type(pattern);
+                acls.extend(operations.iter().map(|it| acl.clone().with_operation(*it)));
+            }
+        }
+        Ok(acls)
+    }
+}
+
+pub(super) async fn run(command: &AclCommand) -> Result<(), CommandError> {
+    match command {
+        AclCommand::Add(args) => add(args).await,
+        AclCommand::Remove(args) => remove(args).await,
+        AclCommand::List(args) => list(args).await,
+    }
+}
+
+async fn add(args: &ChangeArgs) -> Result<(), CommandError> {
+    if args.host != "*" && args.host.parse::<std::net::IpAddr>().is_err() {
+        return Err(CommandError::Said(
+            "--host must be an IP address or *; a name would never match".into(),
+        ));
+    }
+    let request = CreateAclsRequestData::default().with_creations(args.acls()?);
+    ExtendedSession::new(&args.bootstrap)?
+        .request(None, &request, |response| {
+            let mut results = response.results.iter();
+            results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+        })
+        .await?;
+    for acl in &request.creations {
+        print(format_args!("Added: {}.", describe(acl)))?;
+    }
+    Ok(())
+}
+
+async fn remove(args: &ChangeArgs) -> Result<(), CommandError> {
+    let acls = args.acls()?;
+    let filters = acls.iter().cloned().map(|acl| DeleteAclsFilter {
+        resource_type_filter: acl.resource_type,
+        resource_name_filter: Some(acl.resource_name),
+        pattern_type_filter: acl.resource_pattern_type,
+        principal_filter: Some(acl.principal),
+        host_filter: Some(acl.host),
+        operation: acl.operation,
+        permission_type: acl.permission_type,
+        ..DeleteAclsFilter::default()
+    });
+    let request = DeleteAclsRequestData::default().with_filters(filters.collect());
+    let response = ExtendedSession::new(&args.bootstrap)?
+        .request(None, &request, |response| {
+            response.filter_results.iter().try_for_each(|result| {
+                check(result.error_code, result.error_message.as_ref())?;
+                let mut acls = result.matching_acls.iter();
+                acls.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+            })
+        })
+        .await?;
+    let results = acls.iter().zip(&response.filter_results);
+    let mut removed = results
+        .filter(|(_, result)| !result.matching_acls.is_empty())
+        .peekable();
+    if removed.peek().is_none() {
+        return Err(CommandError::Said(
+            "no ACL matches exactly; see `seedlog acl list`".into(),
+        ));
+    }
+    Ok(removed.try_for_each(|(acl, _)| print(format_args!("Removed: {}.", describe(acl))))?)
+}
+
+async fn list(args: &ListArgs) -> Result<(), CommandError> {
+    let request = DescribeAclsRequestData {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: args.principal.as_deref().map(wire),
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+        ..DescribeAclsRequestData::default()
+    };
+    let response = ExtendedSession::new(&args.listing.bootstrap)?
+        .request(None, &request, |it| {
+            check(it.error_code, it.error_message.as_ref())
+        })
+        .await?;
+    let mut rows = BTreeSet::new();
+    for resource in &response.resources {
+        rows.extend(resource.acls.iter().map(|acl| {
+            [
+                acl.principal.to_string(),
+                name(RESOURCES, resource.resource_type),
+                resource.resource_name.to_string(),
+                name(PATTERNS, resource.pattern_type),
+                operation_name(acl.operation),
+                name(PERMISSIONS, acl.permission_type),
+                acl.host.to_string(),
+            ]
+        }));
+    }
+    let columns = [
+        "principal",
+        "resource",
+        "name",
+        "pattern",
+        "operation",
+        "permission",
+        "host",
+    ];
+    print_listing(
+        &args.listing,
+        columns,
+        rows.into_iter().map(|row| row.map(Into::into)),
+    )
+}

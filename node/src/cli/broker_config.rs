@@ -1,0 +1,169 @@
+//! `seedlog config`: dynamic broker configs.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use seedlog_core::{
+    client::{AdminAnswer, AdminCall, ConfigChange, ConfigResource, RequestError},
+    config::{broker_key, parse_properties},
+    ids::NodeId,
+};
+
+use super::{
+    bootstrap::{Bootstrap, CommandError, unexpected},
+    listing::{Listing, print_listing},
+    output::{complain, print},
+    topic::setting,
+};
+use crate::config::read_text;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum ConfigCommand {
+    /// Set configs for all brokers or for one, without a restart
+    #[command(after_help = "Examples:
+  seedlog config set min.insync.replicas=2
+  seedlog config set --broker 1 --file keystore.properties")]
+    Set {
+        /// A broker config
+        #[arg(value_name = "NAME=VALUE", required_unless_present = "file", value_parser = setting)]
+        configs: Vec<(String, String)>,
+        /// A properties file with further configs, such as passwords
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+        #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    /// Remove dynamic values
+    Delete {
+        /// A broker config
+        #[arg(value_name = "NAME", required = true)]
+        names: Vec<String>,
+        #[command(flatten)]
+        scope: Scope,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+    },
+    /// List the dynamic configs of all brokers, or the configs that are set on one
+    List {
+        #[command(flatten)]
+        scope: Scope,
+        /// Include the configs that have their default value
+        #[arg(long, requires = "broker")]
+        all: bool,
+        #[command(flatten)]
+        listing: Listing,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Scope {
+    /// Only this broker
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
+    broker: Option<i32>,
+}
+
+impl Scope {
+    fn resource(&self) -> ConfigResource {
+        self.broker.map_or(ConfigResource::BrokerDefaults, |id| {
+            ConfigResource::Broker(NodeId(id))
+        })
+    }
+}
+
+pub(super) async fn run(command: &ConfigCommand) -> Result<(), CommandError> {
+    match command {
+        ConfigCommand::Set {
+            configs,
+            file,
+            scope,
+            bootstrap,
+        } => {
+            let mut configs = configs.clone();
+            if let Some(path) = file {
+                let unreadable = |error| {
+                    CommandError::Said(format!("cannot read {}: {error}", path.display()).into())
+                };
+                let properties = parse_properties(&read_text(path).map_err(unreadable)?);
+                configs.extend(properties.into_iter().map(|it| (it.name, it.value)));
+            }
+            let changes = configs
+                .into_iter()
+                .map(|(name, value)| (name, ConfigChange::Set(value)));
+            alter(bootstrap, scope, changes.collect()).await
+        }
+        ConfigCommand::Delete {
+            names,
+            scope,
+            bootstrap,
+        } => {
+            let changes = names
+                .iter()
+                .map(|name| (name.clone(), ConfigChange::Delete));
+            alter(bootstrap, scope, changes.collect()).await
+        }
+        ConfigCommand::List {
+            scope,
+            all,
+            listing,
+        } => list(listing, scope, *all).await,
+    }
+}
+
+async fn alter(
+    bootstrap: &Bootstrap,
+    scope: &Scope,
+    changes: Vec<(String, ConfigChange)>,
+) -> Result<(), CommandError> {
+    // Brokers accept any name, which would hide a typo.
+    for (name, _) in changes
+        .iter()
+        .filter(|(name, _)| !name.starts_with("listener.name."))
+    {
+        match broker_key(name) {
+            None => complain(format_args!("warning: {name} is not a known broker config")),
+            Some(key) if key.is_honoured() => {}
+            Some(_) => complain(format_args!(
+                "warning: {name} has no effect on a Seedlog broker"
+            )),
+        }
+    }
+    let call = AdminCall::AlterConfigs {
+        changes: [(scope.resource(), changes)].into(),
+        validate_only: false,
+    };
+    let AdminAnswer::Altered(results) = bootstrap.call(call).await?.answer else {
+        return Err(unexpected());
+    };
+    let result = results.into_values().next().ok_or_else(unexpected)?;
+    result.map_err(RequestError::from)?;
+    Ok(match scope.broker {
+        Some(id) => print(format_args!("Altered the configs of broker {id}.")),
+        None => print("Altered the configs of all brokers."),
+    }?)
+}
+
+async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), CommandError> {
+    let resources = vec![scope.resource()];
+    let response = listing
+        .bootstrap
+        .call(AdminCall::DescribeConfigs { resources })
+        .await?;
+    let AdminAnswer::Configs(results) = response.answer else {
+        return Err(unexpected());
+    };
+    let result = results.into_values().next().ok_or_else(unexpected)?;
+    let mut entries = result.map_err(RequestError::from)?;
+    entries.sort_by(|one, other| one.name.cmp(&other.name));
+    let rows = entries.into_iter().filter_map(|entry| {
+        let source = match entry.source {
+            2 => "broker",
+            3 => "cluster",
+            4 => "static",
+            _ => all.then_some("default")?,
+        };
+        Some([entry.name.into(), source.into(), entry.value.into()])
+    });
+    print_listing(listing, ["name", "source", "value"], rows)
+}
