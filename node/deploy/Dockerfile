@@ -5,6 +5,7 @@ COPY . .
 RUN cargo build --locked --release -p seedlog
 
 FROM debian:bookworm-slim
+RUN apt-get update && apt-get install --yes --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 10001 --no-create-home seedlog && install -d -o seedlog -g seedlog /var/lib/seedlog
 COPY --from=build /source/target/release/seedlog /usr/local/bin/
 USER 10001

@@ -1,0 +1,105 @@
+"""Tests of the Helm chart. Run them with `.ci/long kubernetes`."""
+
+import itertools
+import json
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from pods import CHART, Network, Pod, wait
+
+CERTIFICATES = """
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem
+openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -CA ca.pem -CAkey ca.key -addext basicConstraints=CA:FALSE \
+  -addext 'subjectAltName=DNS:*.kafka-nodes.shop.svc.cluster.local' -keyout node.key -out node.crt
+cat node.key node.crt > node.pem
+printf hunter22 > admin.password
+"""
+CLIENT = """
+security.protocol=SASL_SSL
+ssl.truststore.type=PEM
+ssl.truststore.location={}/ca.pem
+sasl.mechanism=SCRAM-SHA-512
+sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="hunter22";
+"""
+
+
+def cluster_ids(work):
+    return [re.search(r"cluster\.id=(.+)", it.read_text())[1] for it in work.glob("data-*/data/meta.properties")]
+
+
+def any_start_order_forms_one_cluster(network, work, order):
+    (work / "values.yaml").write_text("config: {log.retention.bytes: 10000000000}")
+    pods = []
+    for index in order:
+        assert not any(pod.passes("readinessProbe") for pod in pods), "ready without every voter"
+        pods.append(Pod(network, work, index))
+        pods[-1].wait_for("livenessProbe")
+        time.sleep(1)
+        pods[-1].publish()
+    for pod in pods:
+        pod.wait_for("readinessProbe")
+    for pod in pods:
+        status = json.loads(subprocess.check_output(["seedlog", "cluster", "status", "--json", "-b", pod.name]))
+        assert len(status["brokers"]) == 3, status
+    ids = cluster_ids(work)
+    assert len(ids) == 3 and len(set(ids)) == 1, ids
+    for pod in pods:
+        pod.kill()
+
+
+def rolling_restart_loses_nothing(network, work):
+    page = (CHART.parents[2] / "book/src/operations/kubernetes.md").read_text()
+    (work / "values.yaml").write_text("replicas: 4\n" + re.search(r"```yaml\n(.*?)```", page, re.S)[1])
+    secret = work / "secrets/kafka"
+    secret.mkdir(parents=True)
+    subprocess.run(["sh", "-ec", CERTIFICATES], cwd=secret, check=True, capture_output=True)
+    (work / "client").write_text(CLIENT.format(secret))
+    pods = [Pod(network, work, index) for index in range(3)]
+    for pod in pods:
+        pod.publish()
+    for pod in pods:
+        pod.wait_for("readinessProbe")
+
+    def seedlog(words):
+        return ["seedlog", *words.split(), "-b", ",".join(pod.name for pod in pods), "--command-config", work / "client"]
+
+    wait("the admin", lambda: subprocess.run(seedlog("cluster status --check"), capture_output=True).returncode == 0)
+    subprocess.run(seedlog("topic create orders -p 6"), check=True)
+    feed = f"n=0; until [ -e '{work}/stop' ]; do seq $n $((n + 49)); n=$((n + 50)); sleep 0.05; done; echo $n > '{work}/count'"
+    feeder = subprocess.Popen(["sh", "-c", feed], stdout=subprocess.PIPE)
+    producer = subprocess.Popen(seedlog("produce orders"), stdin=feeder.stdout)
+    for index in (2, 1, 0, 3):
+        time.sleep(2)
+        if index < len(pods):
+            pods[index].terminate()
+        pods[index : index + 1] = [Pod(network, work, index)]
+        # The name keeps its old address for a while.
+        time.sleep(3)
+        pods[index].publish()
+        pods[index].wait_for("readinessProbe")
+    (work / "stop").touch()
+    assert feeder.wait() == 0 and producer.wait() == 0
+    records = subprocess.check_output(seedlog("consume orders --from-beginning --exit-at-end")).split()
+    count = int((work / "count").read_text())
+    assert count > 1000 and sorted(map(int, records)) == list(range(count)), f"read {len(records)} of {count}"
+    wait("every ISR", lambda: subprocess.run(seedlog("cluster status --check"), capture_output=True).returncode == 0)
+    ids = cluster_ids(work)
+    assert len(ids) == 4 and len(set(ids)) == 1, ids
+
+
+def main():
+    root = Path(sys.argv[1]).resolve()
+    network = Network(root)
+    cases = [(any_start_order_forms_one_cluster, order) for order in itertools.permutations(range(3))]
+    for number, (case, *arguments) in enumerate([*cases, (rolling_restart_loses_nothing,)]):
+        work = root / str(number)
+        work.mkdir()
+        started = time.monotonic()
+        case(network, work, *arguments)
+        print("ok", case.__name__, *arguments, f"({time.monotonic() - started:.0f} s)", flush=True)
+
+
+main()
