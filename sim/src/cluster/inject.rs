@@ -129,14 +129,12 @@ impl Cluster {
             self.arm(node);
             if !self.hosts[node].offline.is_empty() {
                 // What an error took offline comes back with a restart, as an operator would try.
-                let damage = None;
-                self.stop(
-                    node,
-                    Return {
-                        down_nanos: 1_000_000,
-                        damage,
-                    },
-                );
+                let (down_nanos, damage) = (1_000_000, None);
+                if self.hosts[node].status == Status::Starting {
+                    self.crash(node, down_nanos);
+                } else {
+                    self.stop(node, Return { down_nanos, damage });
+                }
             }
             if !self.hosts[node].is_running() && !self.hosts[node].is_absent {
                 self.return_after(node, 1_000_000);

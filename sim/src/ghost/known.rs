@@ -151,8 +151,14 @@ impl Known {
         }
     }
 
-    /// Whether an answer of a node that left at a time rests on synced copies alone.
-    pub(super) fn rests_on_disks(&self, node: Option<usize>, left: SimTime, acks: Acks) -> bool {
+    /// Whether the response to a write promises fsync. A response can wait behind others, so a change of `flush.messages` covers only
+    /// the writes that begin after it.
+    pub(super) fn rests_on_disks(
+        &self,
+        node: Option<usize>,
+        (invoked, left): (SimTime, SimTime),
+        acks: Acks,
+    ) -> bool {
         if self.settings.keeps_rule() {
             return self.promise.durable;
         }
@@ -163,7 +169,7 @@ impl Known {
         let began = if acks == Acks::All && self.promise.copies > 1 {
             self.copies.led_since(node, left)
         } else {
-            Some(left)
+            Some(invoked)
         };
         began.is_some_and(|began| began > since)
     }
@@ -289,5 +295,21 @@ impl Ghost {
                 self.known[other.0].order(is_declined);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn new_flush_rule_covers_only_writes_that_begin_after_it() {
+        let mut known = Known::new(Promise::single(false));
+        known.configure(&[("flush.messages".to_owned(), "1".to_owned())].into(), 5);
+        let at = SimTime::from_millis;
+        known.settings.hear(at(10), 0, 5);
+        let is_durable =
+            |invoked| known.rests_on_disks(Some(0), (at(invoked), at(20)), Acks::Leader);
+        assert!(!is_durable(9) && is_durable(11));
     }
 }

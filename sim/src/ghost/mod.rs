@@ -443,7 +443,7 @@ impl Ghost {
             let known = &self.known[write.place.0];
             write.acked = Some((acked, left));
             write.acked_in = by.and_then(|node| known.copies.took_in(node, left));
-            write.on_disks = known.rests_on_disks(by, left, write.acks);
+            write.on_disks = known.rests_on_disks(by, (write.invoked, left), write.acks);
         }
     }
 

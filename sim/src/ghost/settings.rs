@@ -3,7 +3,7 @@
 //! | setting | what is promised |
 //! | --- | --- |
 //! | `min.insync.replicas` | A record has as many copies when it is committed as the leader knows to be wanted, and no fewer once so many are in sync under a leader that knows of more. |
-//! | `flush.messages` | An answer to acks=1 rests on a synced copy once the leader has heard of the change, one to acks=-1 from the next leader epoch on: only then every follower has heard of it too. |
+//! | `flush.messages` | A write with acks=1 is fsynced if it begins after the leader has heard of the change, one with acks=-1 from the next leader epoch on: only then every follower has heard of it too. |
 //! | `unclean.leader.election.enable` | A leader that misses records is elected only while this is allowed. |
 
 use std::collections::BTreeMap;
