@@ -315,9 +315,11 @@ pub(crate) fn no_system_certificates(setting: &Setting) -> String {
     wait_until("a topic", || {
         files.run(first, "", "topic create t -p 2 -r 2", "").is_ok()
     });
-    let mut record_type = [0];
-    let (mut connection, _) = peer.accept().expect("a follower");
-    connection.read_exact(&mut record_type).expect("a byte");
-    assert_eq!(record_type, [22], "expected a TLS handshake");
+    // The connection that detects a dead broker carries no bytes.
+    let mut first_bytes = peer.incoming().filter_map(|connection| {
+        let mut byte = [0];
+        connection.ok()?.read_exact(&mut byte).ok().map(|()| byte)
+    });
+    assert_eq!(first_bytes.next(), Some([22]), "expected a TLS handshake");
     "a follower without trusted certificates uses TLS".to_owned()
 }

@@ -312,6 +312,10 @@ fn transactions(shell: &Shell, scram: SocketAddr) {
             .send(seedlog::client::Record::new("t", "live"))
             .await
             .expect("a write");
+        // The client runs only while this task waits.
+        while !shell.ok("transaction open --json").contains("producer_id") {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
         send(shell.0, "t", 1, Step::Transactional(77_777, "h"));
         shell.ok("produce t");
         shell.lists(

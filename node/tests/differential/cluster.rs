@@ -114,7 +114,7 @@ impl Cluster {
             "{quorum}process.roles=broker\nlisteners=PLAINTEXT://{clients}"
         ));
         let settings = format!(
-            "{quorum}process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://{controllers}"
+            "{quorum}process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://{controllers}\nlog.flush.interval.messages=1"
         );
         let site = Site::with(&work.join("controller"), *controllers, &settings);
         cluster._separate_controller = Some(match software {
