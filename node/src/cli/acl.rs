@@ -163,8 +163,9 @@ fn describe(acl: &AclCreation) -> String {
 impl ChangeArgs {
     fn acls(&self) -> Result<Vec<AclCreation>, CommandError> {
         use Operation::{Create, Describe, Read, Write};
+        type Implied = &'static [Operation];
         let cluster = Vec::from_iter(self.cluster.then(|| "kafka-cluster".to_owned()));
-        let resources: [(i8, &[String], &[Operation], &[Operation]); 4] = [
+        let resources: [(i8, &[String], Implied, Implied); 4] = [
             (
                 TOPIC,
                 &self.topics,

@@ -88,40 +88,7 @@ type Open = BTreeMap<(TopicPartition, Offset), ProducerState>;
 
 pub(super) async fn run(command: &TransactionCommand) -> Result<(), CommandError> {
     match command {
-        TransactionCommand::List(listing) => {
-            let transactions = Inquiry::new(&listing.bootstrap, None)
-                .await?
-                .coordinated()
-                .await?;
-            let rows = transactions.iter().map(|(coordinator, it)| -> [Value; 7] {
-                let partitions = it.topics.iter().flat_map(|topic| {
-                    topic
-                        .partitions
-                        .iter()
-                        .map(|index| format!("{}-{index}", topic.topic))
-                });
-                let started = Some(it.transaction_start_time_ms).filter(|millis| *millis >= 0);
-                [
-                    it.transactional_id.as_str().into(),
-                    it.transaction_state.as_str().into(),
-                    it.producer_id.into(),
-                    it.producer_epoch.into(),
-                    coordinator.0.into(),
-                    started.map(times::format).into(),
-                    partitions.collect(),
-                ]
-            });
-            let columns = [
-                "transactional_id",
-                "state",
-                "producer_id",
-                "producer_epoch",
-                "coordinator",
-                "started",
-                "partitions",
-            ];
-            print_listing(listing, columns, rows)
-        }
+        TransactionCommand::List(listing) => list(listing).await,
         TransactionCommand::Open {
             topic,
             hanging,
@@ -157,6 +124,41 @@ pub(super) async fn run(command: &TransactionCommand) -> Result<(), CommandError
         }
         TransactionCommand::Abort(args) => abort(args).await,
     }
+}
+
+async fn list(listing: &Listing) -> Result<(), CommandError> {
+    let transactions = Inquiry::new(&listing.bootstrap, None)
+        .await?
+        .coordinated()
+        .await?;
+    let rows = transactions.iter().map(|(coordinator, it)| -> [Value; 7] {
+        let partitions = it.topics.iter().flat_map(|topic| {
+            topic
+                .partitions
+                .iter()
+                .map(|index| format!("{}-{index}", topic.topic))
+        });
+        let started = Some(it.transaction_start_time_ms).filter(|millis| *millis >= 0);
+        [
+            it.transactional_id.as_str().into(),
+            it.transaction_state.as_str().into(),
+            it.producer_id.into(),
+            it.producer_epoch.into(),
+            coordinator.0.into(),
+            started.map(times::format).into(),
+            partitions.collect(),
+        ]
+    });
+    let columns = [
+        "transactional_id",
+        "state",
+        "producer_id",
+        "producer_epoch",
+        "coordinator",
+        "started",
+        "partitions",
+    ];
+    print_listing(listing, columns, rows)
 }
 
 async fn abort(args: &AbortArgs) -> Result<(), CommandError> {

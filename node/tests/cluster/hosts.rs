@@ -243,28 +243,7 @@ pub(crate) fn old_key_formats(setting: &Setting) -> String {
     .start("java", "topics", &[])
     .finish();
 
-    let error = files
-        .run(address, &client, "topic list", "")
-        .expect_err("rustls rejects X.509 v1");
-    let (_, command) = error.split_once("with: ").expect("a command");
-    let (command, _) = command.split_once(')').expect("a command");
-    let names = [
-        ("DNS:HOST", "DNS:localhost,IP:127.0.0.1"),
-        ("OLD", "old.crt"),
-        ("CA_CERTIFICATE", "old-ca.pem"),
-        ("CA_KEY", "old-ca.key"),
-        ("OWN_KEY", "old.key"),
-        ("NEW", "new.crt"),
-    ];
-    let command = names
-        .iter()
-        .fold(command.to_owned(), |command, (from, to)| {
-            command.replace(from, to)
-        });
-    shell(&files, &format!("{command}; cat 3des.key new.crt >old.pem"));
-    wait_until("the new certificate", || {
-        files.run(address, &client, "topic list", "").is_ok()
-    });
+    reissue_as_advised(&files, address, &client);
 
     let mut command = Command::new(paths::binary());
     command.args([
@@ -284,6 +263,31 @@ pub(crate) fn old_key_formats(setting: &Setting) -> String {
         "{error}"
     );
     "Java reads an X.509 v1 certificate with a 3DES key; the printed command reissues it".to_owned()
+}
+
+fn reissue_as_advised(files: &Certificates, address: SocketAddr, client: &str) {
+    let error = files
+        .run(address, client, "topic list", "")
+        .expect_err("rustls rejects X.509 v1");
+    let (_, command) = error.split_once("with: ").expect("a command");
+    let (command, _) = command.split_once(')').expect("a command");
+    let names = [
+        ("DNS:HOST", "DNS:localhost,IP:127.0.0.1"),
+        ("OLD", "old.crt"),
+        ("CA_CERTIFICATE", "old-ca.pem"),
+        ("CA_KEY", "old-ca.key"),
+        ("OWN_KEY", "old.key"),
+        ("NEW", "new.crt"),
+    ];
+    let command = names
+        .iter()
+        .fold(command.to_owned(), |command, (from, to)| {
+            command.replace(from, to)
+        });
+    shell(files, &format!("{command}; cat 3des.key new.crt >old.pem"));
+    wait_until("the new certificate", || {
+        files.run(address, client, "topic list", "").is_ok()
+    });
 }
 
 /// The only voter may start without CA certificates. A broker that joins later must still get a TLS handshake, and never a password.

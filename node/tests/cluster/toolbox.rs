@@ -99,6 +99,7 @@ pub(crate) fn admin_commands(subject: &Subject) -> String {
     let (shell, ids) = (Shell(ports[first]), [first + 1, second + 1]);
     await_brokers(shell.0, 2);
     access(&shell, ports[2 + first]);
+    quotas(&shell);
     configs(&shell);
     partitions(&shell, ids);
     transactions(&shell, ports[2 + first]);
@@ -195,7 +196,9 @@ fn access(shell: &Shell, scram: SocketAddr) {
     shell.ok("user delete alice");
     shell.lists("user list", &[], &json!([]));
     shell.ok("topic delete shop.orders");
+}
 
+fn quotas(shell: &Shell) {
     shell.ok("quota set --user alice producer_byte_rate=1000 consumer_byte_rate=2000");
     shell.ok("quota set --default-user --client-id app consumer_byte_rate=3000");
     shell.ok("quota delete --user alice consumer_byte_rate");
