@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     ApiError, ConfigTarget, Decision, DecisionContext, EXCESSIVELY_LARGE, RECORDS_PER_REQUEST_MAX,
-    security_configs::SecuredListeners, topic_name::invalid_topic_name,
+    min_isr::{MIN_INSYNC_REPLICAS, clear_outdated_elr},
+    security_configs::SecuredListeners,
+    topic_name::invalid_topic_name,
 };
 use crate::{
     config::{
@@ -19,7 +21,7 @@ use crate::{
             AlterConfigsResource, AlterConfigsResourceResponse, ErrorCode,
             IncrementalAlterConfigsRequestData, IncrementalAlterConfigsResponseData,
         },
-        records::{ClearElrV1, ConfigV1, Record},
+        records::{ConfigV1, Record},
     },
     ids::NodeId,
 };
@@ -29,8 +31,6 @@ pub(super) const VALUE_CHARS_MAX: usize = 32_767;
 
 /// What a longer value is answered.
 pub(super) const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
-
-const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 
 /// Decides on changes of configs; each resource succeeds or fails as a whole, by itself.
 pub fn alter_configs(
@@ -68,6 +68,9 @@ pub fn alter_configs(
             ..AlterConfigsResourceResponse::default()
         });
     }
+    // First, so that no leader commits under the new value while the ELR is still listed.
+    let cleared = clear_outdated_elr(image, &records);
+    records.splice(..0, cleared);
     let reply = IncrementalAlterConfigsResponseData {
         responses,
         ..IncrementalAlterConfigsResponseData::default()
@@ -130,18 +133,9 @@ fn alter_resource(
         ConfigTarget::Broker => check_broker(image, context, broker, &configs, &records)?,
         ConfigTarget::Group => check_group(image, context, name, &configs)?,
     }
-    let clear = records
-        .iter()
-        .any(|record| record.name == MIN_INSYNC_REPLICAS)
-        .then(|| {
-            // Eligible leaders were counted with the old number.
-            let topic_name = (kind == ConfigTarget::Topic).then(|| name.to_owned());
-            Record::from(ClearElrV1 { topic_name })
-        });
     Ok(records
         .into_iter()
         .map(|change| kind.record(change))
-        .chain(clear)
         .collect())
 }
 

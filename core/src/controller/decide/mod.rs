@@ -20,6 +20,7 @@ mod describe_configs;
 mod elect_leaders;
 mod election;
 mod log_election;
+mod min_isr;
 mod partitions;
 mod placement;
 mod producer_ids;

@@ -608,3 +608,35 @@ fn descriptions_of_what_is_not_there_are_errors() {
         "100 src=1 ro=false sens=false type=3 [1:internal.segment.bytes=100]"
     );
 }
+
+#[test]
+fn min_isr_change_clears_the_elr_only_where_the_isr_can_commit() {
+    const NAME: &str = "min.insync.replicas";
+    const DELETE: i8 = 1;
+    // The topic's and the cluster's new values; the ISR has one member.
+    for (of_topic, of_cluster, eligible) in [
+        (Some("3"), "3", 2),
+        (Some("2"), "1", 2),
+        (Some("1"), "3", 0),
+        (None, "2", 2),
+        (None, "1", 0),
+    ] {
+        let mut desk = super::elections::desk(&[1, 2, 3]);
+        desk.set(4, "", NAME, "3");
+        desk.set(2, "t", NAME, "4");
+        desk.fence(2);
+        desk.fence(3);
+        let operation = if of_topic.is_some() { 0 } else { DELETE };
+        let resources = vec![
+            resource(2, "t", &[(operation, NAME, of_topic)]),
+            resource(4, "", &[(0, NAME, Some(of_cluster))]),
+        ];
+        assert!(alter_all(&mut desk, resources).iter().all(|it| it.0 == 0));
+        let topic = desk.image.topic("t").unwrap();
+        assert_eq!(
+            topic.partitions()[0].elr.len(),
+            eligible,
+            "{of_topic:?}, {of_cluster}"
+        );
+    }
+}

@@ -8,7 +8,7 @@ use crate::controller::{
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-fn desk(replicas: &[i32]) -> Desk {
+pub(super) fn desk(replicas: &[i32]) -> Desk {
     let mut desk = Desk::with_brokers(&[(1, None), (2, None), (3, None)]);
     add_topic(&mut desk, replicas);
     desk
