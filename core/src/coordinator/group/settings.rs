@@ -22,13 +22,19 @@ pub(super) struct Settings {
     pub(super) assignment_interval: GroupSetting,
     /// Never empty; the first is the default.
     pub(super) assignors: Vec<Assignor>,
-    pub(super) upgrade: bool,
-    pub(super) downgrade: bool,
+    pub(super) migration: MigrationPolicy,
     pub(super) max_offset_metadata: usize,
     pub(super) retention_ms: i64,
     pub(super) retention_check_interval: Duration,
     pub(super) max_state_bytes: usize,
     pub(super) compression: Compression,
+}
+
+/// The directions in which a group may change its protocol.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct MigrationPolicy {
+    pub(super) upgrade: bool,
+    pub(super) downgrade: bool,
 }
 
 pub(in crate::coordinator) fn compression(layers: &Layers<'_>) -> Compression {
@@ -67,8 +73,10 @@ impl Settings {
             heartbeat_interval: per_group("heartbeat.interval.ms"),
             assignment_interval: per_group("assignment.interval.ms"),
             assignors,
-            upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
-            downgrade: matches!(policy.as_str(), "bidirectional" | "downgrade"),
+            migration: MigrationPolicy {
+                upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
+                downgrade: matches!(policy.as_str(), "bidirectional" | "downgrade"),
+            },
             max_offset_metadata: size("offset.metadata.max.bytes"),
             retention_ms: long("offsets.retention.minutes") * 60_000,
             retention_check_interval: Duration::from_millis(

@@ -34,7 +34,7 @@ impl ConsumerGroup {
         join: Join<'_>,
     ) -> Result<(), ErrorCode> {
         let (roster, identity, protocols) = (&self.roster, join.identity, &join.member.protocols);
-        if !(step.settings.upgrade || step.settings.downgrade)
+        if !(step.settings.migration.upgrade || step.settings.migration.downgrade)
             || join.protocol_type != PROTOCOL_TYPE
             || !protocols
                 .names()

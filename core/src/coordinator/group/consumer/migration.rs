@@ -32,7 +32,7 @@ impl ConsumerGroup {
         step: &mut Step<'_>,
         classic: &ClassicGroup,
     ) -> Result<(Self, Vec<ShardRecord>), Rejection> {
-        let converted = if !step.settings.upgrade {
+        let converted = if !step.settings.migration.upgrade {
             Err("group.consumer.migration.policy does not allow it")
         } else if !classic.has_consumers() {
             Err("its members are not consumers")
@@ -108,7 +108,7 @@ impl ConsumerGroup {
         &mut self,
         step: &mut Step<'_>,
     ) -> Option<(GroupMetadata, ShardRecord)> {
-        if !step.settings.downgrade
+        if !step.settings.migration.downgrade
             || self.roster.classic_members != self.len()
             || !(1..=step.settings.classic_max_size).contains(&self.len())
         {
