@@ -621,7 +621,7 @@ fn min_isr_change_clears_the_elr_only_where_the_isr_can_commit() {
         (None, "2", 2),
         (None, "1", 0),
     ] {
-        let mut desk = super::elections::desk(&[1, 2, 3]);
+        let mut desk = elections::desk(&[1, 2, 3]);
         desk.set(4, "", NAME, "3");
         desk.set(2, "t", NAME, "4");
         desk.fence(2);
