@@ -33,11 +33,20 @@ const CLUSTER_JOBS: &[&str] = &[
     "metadata-snapshot",
 ];
 
+/// These read and change no state, so no fault can affect them. The differential suite checks their errors.
+const ALWAYS_REJECTED: [ApiKey; 4] = [
+    ApiKey::CreateDelegationToken,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DescribeDelegationToken,
+];
+
 /// Returns the names that must appear in `Tally::events`. A new API is required as soon as the broker serves it.
 pub(crate) fn required(family: Family) -> Vec<&'static str> {
     let is_cluster = family == Family::Cluster;
     let apis = ApiKey::ALL
         .iter()
+        .filter(|api| !ALWAYS_REJECTED.contains(api))
         .filter(|api| is_cluster || !needs_peers(**api));
 
     let jobs = JOBS
