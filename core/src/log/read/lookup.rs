@@ -95,6 +95,8 @@ impl Reader {
             None => 0,
             Some(_) => src.segments.partition_point(|it| it.base < lookup.segment),
         };
+        // A segment below the log start awaits deletion, and may have lost its tail in a power loss.
+        let first = first.max(src.segments.floor(src.segments.start()).unwrap_or(0));
         for at in first..src.segments.len() {
             let segment = &src.segments[at];
             lookup.segment = segment.base;
