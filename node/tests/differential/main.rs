@@ -226,8 +226,8 @@ fn start(options: &Options, distribution: &Path) -> Result<[Cluster; 2], String>
     };
     let size = if options.cluster { 3 } else { 1 };
     let kafka = Software::Kafka(distribution.to_owned());
-    let started = |name: &str, folder: &str, software: &Software| {
-        let work = work.join(folder);
+    let started = |name: &str, directory: &str, software: &Software| {
+        let work = work.join(directory);
         match options.separate {
             true => Cluster::with_separate_controller(name, software, &work),
             false => Cluster::start(name, software, &work, size, ""),
