@@ -102,10 +102,11 @@ impl Reader {
         }
         match end {
             WalkEnd::More(bytes_min) => self.read_for_rebuild(src, id, job, bytes_min),
-            // Corruption in a segment that is about to be deleted is no reason to go offline.
-            _ if job.is_scan => job.finish(src),
             WalkEnd::EndOfSegment => job.finish(src),
+            // Retention would move the log start past the missing records, whose age is unknown, and followers would delete theirs.
             WalkEnd::Short => src.failure(base, job.cursor.at, OfflineReason::Missing),
+            // Corruption in a segment that is about to be deleted is no reason to go offline.
+            WalkEnd::Corrupt | WalkEnd::Stopped if job.is_scan => job.finish(src),
             WalkEnd::Corrupt | WalkEnd::Stopped => {
                 src.failure(base, job.cursor.at, OfflineReason::CORRUPT)
             }

@@ -8,7 +8,8 @@ use super::{
 use crate::{
     event::{OfflineReason, StartReason},
     ids::Offset,
-    log::{LogEvent, OpenHint},
+    log::{LogConfig, LogEvent, OpenHint},
+    time::Timestamp,
 };
 
 /// Stops a log; returns its segments' base offsets too, and the hint that a broker would open it with.
@@ -83,6 +84,28 @@ fn segment_that_was_read_before_does_not_lead_a_reader_past_the_gap() {
     for _ in 0..2 {
         let request = host.request(0);
         assert_eq!(host.read(request).unwrap().next_offset, bases[1]);
+    }
+}
+
+#[test]
+fn retention_does_not_move_the_log_start_past_a_missing_segment() {
+    let (disk, hint, bases) = stop(starting_at_five());
+    let config = LogConfig {
+        retention_ms: 0,
+        ..small_config()
+    };
+    // Only the first segment has expired.
+    let now = Timestamp::from_millis(1001 + (bases[1] - 5) / 2);
+    for (disk, start) in [(without(&disk, bases[1]), None), (disk, Some(bases[1]))] {
+        let mut host = Host::opened(disk, config.clone(), hint);
+        let end = host.log.end();
+        host.with(|log, cx| log.apply_retention(cx, now, end));
+        host.run();
+        let due = host.events.iter().find_map(|event| match event {
+            LogEvent::RetentionDue { start, .. } => Some(*start),
+            _ => None,
+        });
+        assert_eq!((due, is_missing(&host)), (start, start.is_none()));
     }
 }
 
