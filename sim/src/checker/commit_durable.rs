@@ -185,6 +185,10 @@ impl CommitDurable {
         let was_durable = looked.is_none_or(|(_, durable)| durable);
         let is_alone = ghost.promise(place).copies == 1;
         let durable = probe.durable && was_durable && (is_alone || ghost.counts_flushed(place));
+        // The broker hears of a failed fsync only after the page cache has lost the records, and writes on behind the hole.
+        if !durable && ghost.has_lost_dirty_records(node, place) {
+            return;
+        }
         let safe = safe_ends(disk, &places::folder(&probe.partition)).by(durable);
         if probe.high_watermark > safe.max(probe.start) {
             verdict.fail(
@@ -286,6 +290,22 @@ mod tests {
             ..sound()
         });
         assert!(bench.rejects("only records below 9 are"));
+    }
+
+    #[test]
+    fn failed_fsync_excuses_only_a_written_high_watermark_of_a_log_that_lost_records() {
+        for (durable, left) in [(false, 5), (false, 9), (true, 5)] {
+            let mut bench = Bench::new(CommitDurable::default(), durable);
+            log(&mut bench.disk, &[(0, 5), (5, 9)]);
+            let before = bench.view();
+            if left == 5 {
+                bench.disk = Disk::new(1);
+                log(&mut bench.disk, &[(0, 5)]);
+            }
+            bench.node(NodeChange::LostDirty { before: &before });
+            bench.probe(PartitionProbe { durable, ..sound() });
+            assert_eq!(bench.is_ok(), !durable && left == 5);
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ use seedlog_core::{
 
 use super::{Checker, Seen, Verdict};
 use crate::{
-    disk::Disk,
+    disk::{BatchMark, Disk},
     ghost::{self, Ghost},
     history::Place,
     node::PartitionProbe,
@@ -104,6 +104,12 @@ fn compare(
         .unwrap_or_default();
     // The segments of a log that was emptied stay on disk for a moment.
     batches.retain(|mark| probe.start < probe.end || mark.last < probe.end);
+    // Writes to two segments complete in either order, so the later one may be on disk first.
+    let is_in_flight =
+        |pair: &[BatchMark]| pair[0].last + 1 < pair[1].base && probe.written < pair[1].base;
+    if let Some(at) = batches.windows(2).position(is_in_flight) {
+        batches.truncate(at + 1);
+    }
     let on_disk = batches.last().map_or(0, |mark| mark.last + 1);
     let mut expected: Vec<(Epoch, Offset)> = Vec::new();
     for mark in batches.iter().filter(|mark| mark.last >= probe.start) {
@@ -168,6 +174,21 @@ mod tests {
             look(&[(0, 0), (2, 7), (5, 10)], &batches),
             "the present leadership"
         );
+    }
+
+    #[test]
+    fn epoch_may_start_in_a_write_that_a_later_one_has_overtaken() {
+        for written in [4, 10] {
+            let mut bench = Bench::new(EpochCache::default(), true);
+            log_of_epochs(&mut bench.disk, &[(0, 4, 0), (7, 10, 2)]);
+            bench.probe(PartitionProbe {
+                epochs: vec![(Epoch(0), 0), (Epoch(2), 4)],
+                leader_epoch: Epoch(2),
+                written,
+                ..sound()
+            });
+            assert_eq!(bench.is_ok(), written == 4);
+        }
     }
 
     #[test]

@@ -254,10 +254,10 @@ impl Disk {
             }
         }
         if self.reverts {
-            self.view_replay();
-            for (id, _) in &scope.files {
-                self.ledger.changed(&self.tree, *id, 0, self.step);
-                self.ledger.synced(&self.tree, *id, self.step);
+            let replayed = self.view_replay();
+            for id in scope.files.iter().map(|(id, _)| *id).chain(replayed) {
+                self.ledger.changed(&self.tree, id, 0, self.step);
+                self.ledger.synced(&self.tree, id, self.step);
             }
         }
     }

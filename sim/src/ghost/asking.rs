@@ -71,6 +71,12 @@ impl Ghost {
         self.taken.contains_key(&node)
     }
 
+    /// Whether a failed fsync has taken records of this log from under the node's running process.
+    pub(crate) fn has_lost_dirty_records(&self, node: usize, place: Place) -> bool {
+        let mut lost = self.taken.get(&node).into_iter().flatten();
+        lost.any(|(known, _)| *known == place)
+    }
+
     pub(crate) fn is_offline_on(&self, node: usize, place: Place) -> bool {
         self.known[place.0].offline.contains(&node)
     }
