@@ -4,11 +4,15 @@ use super::Broker;
 use crate::{
     config::Layers,
     controller::image::Change,
-    coordinator::{GroupCoordinator, TransactionCoordinator},
-    ids::ConnectionId,
-    protocol::{ApiKey, ResponseBody},
-    replica_manager::{Env, ReplicaManager},
+    coordinator::{
+        BrokerCall, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
+        TransactionCoordinator,
+    },
+    ids::{ConnectionId, NodeId},
+    protocol::ResponseBody,
+    replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Context, SlotId},
+    request::Call,
     time::Instant,
 };
 
@@ -24,6 +28,55 @@ impl Coordinators {
             groups: GroupCoordinator::new(layers),
             transactions: TransactionCoordinator::new(layers),
         }
+    }
+
+    fn submit(&mut self, replicas: &ReplicaManager, env: &Env<'_>, request: CoordinatorRequest) {
+        match request.kind {
+            CoordinatorKind::Group => self.groups.submit(replicas, env, request),
+            CoordinatorKind::Transaction => self.transactions.submit(replicas, env, request),
+        }
+    }
+
+    fn run(&mut self, replicas: &mut ReplicaManager, env: &mut Env<'_>) -> bool {
+        self.groups.run(replicas, env) | self.transactions.run(replicas, env)
+    }
+
+    fn poll_response(&mut self) -> Option<(Call, ResponseBody)> {
+        let response = self.groups.poll_response();
+        response.or_else(|| self.transactions.poll_response())
+    }
+
+    fn poll_call(&mut self, local: NodeId) -> Option<BrokerCall> {
+        self.transactions.poll_call(local)
+    }
+
+    fn on_response(
+        &mut self,
+        replicas: &ReplicaManager,
+        env: &Env<'_>,
+        (kind, call): CallId,
+        response: Option<ResponseBody>,
+    ) {
+        match kind {
+            CoordinatorKind::Transaction => {
+                self.transactions
+                    .on_response(replicas, env, call, response.as_ref())
+            }
+            CoordinatorKind::Group => unreachable!("the group coordinator calls no broker"),
+        }
+    }
+
+    pub(super) fn on_completed(&mut self, origin: Origin, completed: Completed) {
+        match origin {
+            Origin::GroupCoordinator => self.groups.on_completed(completed),
+            Origin::TransactionCoordinator => self.transactions.shards.on_completed(completed),
+            Origin::Client => unreachable!("the frontend takes its own results"),
+        }
+    }
+
+    fn on_metadata(&mut self, replicas: &ReplicaManager, env: &Env<'_>, change: Option<&Change>) {
+        self.groups.on_metadata(replicas, env, change);
+        self.transactions.shards.on_metadata(replicas, env, change);
     }
 
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
@@ -77,65 +130,43 @@ impl Broker {
         }
         while let Some(request) = self.frontend.poll_coordinator_request() {
             let (coordinators, replicas, env) = self.coordinator();
-            match request.body.api() {
-                ApiKey::InitProducerId
-                | ApiKey::AddPartitionsToTxn
-                | ApiKey::AddOffsetsToTxn
-                | ApiKey::EndTxn
-                | ApiKey::DescribeTransactions
-                | ApiKey::ListTransactions => {
-                    coordinators.transactions.submit(replicas, &env, request)
-                }
-                _ => coordinators.groups.submit(replicas, &env, request),
-            }
+            coordinators.submit(replicas, &env, request);
         }
         let (coordinators, replicas, mut env) = self.coordinator();
-        let mut busy = coordinators.groups.run(replicas, &mut env);
-        busy |= coordinators.transactions.run(replicas, &mut env);
-        while let Some((call, response)) = self
-            .coordinators
-            .groups
-            .poll_response()
-            .or_else(|| self.coordinators.transactions.poll_response())
-        {
+        let mut busy = coordinators.run(replicas, &mut env);
+        while let Some((call, response)) = self.coordinators.poll_response() {
             busy = true;
             self.with_frontend(|frontend, services| frontend.answer(services, call, response));
         }
-        busy |= self.settle_transaction_calls();
+        busy |= self.settle_broker_calls();
         while let Some(connection) = self.frontend.poll_evicted() {
             self.coordinators.on_closed(connection);
         }
         busy
     }
 
-    /// Carries verifications and markers to their brokers, and the results back.
-    fn settle_transaction_calls(&mut self) -> bool {
+    /// Carries the requests of coordinators to their brokers, and the results back.
+    fn settle_broker_calls(&mut self) -> bool {
         let mut busy = false;
         while let Some(verification) = self.frontend.poll_verification() {
             let (coordinators, _, env) = self.coordinator();
             coordinators.transactions.verify(&env, verification);
         }
-        while let Some(call) = self
-            .coordinators
-            .transactions
-            .poll_call(self.config.node_id)
-        {
+        while let Some(call) = self.coordinators.poll_call(self.config.node_id) {
             busy = true;
             if call.node == self.config.node_id {
                 self.with_frontend(|frontend, services| frontend.call_locally(services, call));
             } else {
                 let address = self.broker_address(call.node);
                 self.links
-                    .transactions
+                    .coordinators
                     .call(self.now.instant, address, &call);
             }
         }
-        while let Some((call, response)) = self.poll_transaction_response() {
+        while let Some((call, response)) = self.poll_broker_response() {
             busy = true;
             let (coordinators, replicas, env) = self.coordinator();
-            coordinators
-                .transactions
-                .on_response(replicas, &env, call, response.as_ref());
+            coordinators.on_response(replicas, &env, call, response);
         }
         while let Some((ticket, errors)) = self.coordinators.transactions.poll_verified() {
             busy = true;
@@ -146,22 +177,18 @@ impl Broker {
         busy
     }
 
-    fn poll_transaction_response(&mut self) -> Option<(u64, Option<ResponseBody>)> {
+    fn poll_broker_response(&mut self) -> Option<(CallId, Option<ResponseBody>)> {
         let local = self
             .frontend
             .poll_local_response()
             .map(|(call, response)| (call, Some(response)));
-        local.or_else(|| self.links.transactions.poll_response())
+        local.or_else(|| self.links.coordinators.poll_response())
     }
 
     /// Passes on a change that the replica manager has applied; `None` if the image was replaced.
     pub(super) fn notify_metadata(&mut self, change: Option<&Change>) {
         let (coordinators, replicas, env) = self.coordinator();
-        coordinators.groups.on_metadata(replicas, &env, change);
-        coordinators
-            .transactions
-            .shards
-            .on_metadata(replicas, &env, change);
+        coordinators.on_metadata(replicas, &env, change);
         self.with_frontend(|frontend, services| frontend.on_metadata(services));
     }
 }

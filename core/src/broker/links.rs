@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Broker, Output, link_logins::LinkLogins, txn_links::TxnLinks};
+use super::{Broker, Output, coordinator_links::CoordinatorLinks, link_logins::LinkLogins};
 use crate::{
     client::Address,
     cluster::{Asked, ErrandId},
@@ -33,7 +33,7 @@ pub(super) enum Caller {
 #[derive(Debug)]
 pub(super) struct Links {
     peers: Peers,
-    pub(super) transactions: TxnLinks,
+    pub(super) coordinators: CoordinatorLinks,
     pub(super) logins: LinkLogins,
     callers: BTreeMap<CallId, Caller>,
     next: u64,
@@ -43,7 +43,7 @@ impl Links {
     pub(super) fn new(node: NodeId, seed: u64, logins: LinkLogins) -> Self {
         Self {
             peers: Peers::new(PeerConfig::new(&format!("broker-{node}")), seed, 0),
-            transactions: TxnLinks::new(node, !seed),
+            coordinators: CoordinatorLinks::new(node, !seed),
             logins,
             callers: BTreeMap::new(),
             next: 0,
@@ -93,7 +93,7 @@ impl Links {
     fn poll_output(&mut self) -> Option<PeerOutput> {
         self.peers
             .poll_output()
-            .or_else(|| self.transactions.peers.poll_output())
+            .or_else(|| self.coordinators.peers.poll_output())
     }
 
     /// Returns the node and the kind of listener that a connection leads to.
@@ -103,7 +103,7 @@ impl Links {
             Some((node, Lane::Quorum | Lane::Controller | Lane::Clients)) => {
                 Some((node, Listener::Controller))
             }
-            None => Some((self.transactions.peers.way(connection)?.0, Listener::Broker)),
+            None => Some((self.coordinators.peers.way(connection)?.0, Listener::Broker)),
         }
     }
 
@@ -116,7 +116,7 @@ impl Links {
 
     pub(super) fn on_ready(&mut self, now: Instant, connection: ConnectionId) {
         self.peers.on_dialled(now, connection);
-        self.transactions.peers.on_dialled(now, connection);
+        self.coordinators.peers.on_dialled(now, connection);
     }
 
     pub(super) fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
@@ -124,25 +124,25 @@ impl Links {
             return;
         }
         self.peers.on_frame(now, connection, frame);
-        self.transactions.peers.on_frame(now, connection, frame);
+        self.coordinators.peers.on_frame(now, connection, frame);
     }
 
     pub(super) fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
         self.logins.on_closed(connection);
         self.peers.on_closed(now, connection);
-        self.transactions.peers.on_closed(now, connection);
+        self.coordinators.peers.on_closed(now, connection);
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.peers.on_timeout(now);
-        self.transactions.peers.on_timeout(now);
+        self.coordinators.peers.on_timeout(now);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.peers
             .deadline()
             .into_iter()
-            .chain(self.transactions.peers.deadline())
+            .chain(self.coordinators.peers.deadline())
             .min()
     }
 }

@@ -21,6 +21,7 @@
 
 mod configs;
 mod coordinating;
+mod coordinator_links;
 mod disk_watch;
 mod joining;
 mod link_logins;
@@ -32,7 +33,6 @@ mod security;
 mod starting;
 mod status;
 mod stopping;
-mod txn_links;
 
 use std::collections::VecDeque;
 

@@ -153,14 +153,8 @@ impl Broker {
             ReplicaEvent::Completed(Origin::Client, completed) => {
                 self.with_frontend(|frontend, services| frontend.on_completed(services, completed));
             }
-            ReplicaEvent::Completed(Origin::GroupCoordinator, completed) => {
-                self.coordinators.groups.on_completed(completed);
-            }
-            ReplicaEvent::Completed(Origin::TransactionCoordinator, completed) => {
-                self.coordinators
-                    .transactions
-                    .shards
-                    .on_completed(completed);
+            ReplicaEvent::Completed(origin, completed) => {
+                self.coordinators.on_completed(origin, completed)
             }
             ReplicaEvent::Partition(slot, change) => {
                 self.coordinators.on_partition_change(&self.replicas, slot);

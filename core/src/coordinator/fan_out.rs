@@ -19,7 +19,7 @@ const OFFSET_FETCH_GROUPS_SINCE: i16 = 8;
 
 /// Where a request goes.
 #[derive(Debug)]
-pub(super) enum Route {
+pub(crate) enum Route {
     /// To the shard of its only group.
     One(i32),
     /// To several shards. The groups have moved from the request into the parts.
@@ -32,9 +32,9 @@ pub(super) enum Route {
 
 /// The position of each group in a request.
 #[derive(Debug, Default)]
-pub(super) struct Order(BTreeMap<String, usize>);
+pub(crate) struct Order(BTreeMap<String, usize>);
 
-pub(super) fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
+pub(super) fn route_group(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
     let any = |group: &KafkaString| Route::One(partition_for(group.as_str(), partitions));
     let named = |group: &KafkaString| match group.as_str() {
         "" => Route::Invalid(ErrorCode::InvalidGroupId),
@@ -93,11 +93,11 @@ pub(super) fn route(request: &mut RequestBody, version: i16, partitions: i32) ->
         RequestBody::WriteTxnMarkers(request) => {
             Route::One(request.markers[0].topics[0].partition_indexes[0])
         }
-        other => route_transaction(other, version, partitions),
+        other => unreachable!("{:?} is not a group API", other.api()),
     }
 }
 
-fn route_transaction(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
+pub(super) fn route_transaction(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
     let named = |id: &str| match id {
         "" => Route::Invalid(ErrorCode::InvalidRequest),
         _ => Route::One(partition_for(id, partitions)),
@@ -141,7 +141,7 @@ fn route_transaction(request: &mut RequestBody, version: i16, partitions: i32) -
             )
         }
         RequestBody::ListTransactions(_) => Route::All,
-        other => unreachable!("{:?} is not a coordinator API", other.api()),
+        other => unreachable!("{:?} is not a transaction API", other.api()),
     }
 }
 

@@ -2,6 +2,8 @@
 
 use crate::{
     ids::{Epoch, Offset},
+    planted::PlantedSet,
+    protocol::{ErrorCode, RequestBody},
     replication::Partition,
 };
 
@@ -17,5 +19,35 @@ impl VerificationGuard {
             partition.leader_epoch()?,
             producer.map_or(-1, |producer| producer.marker_offset),
         ))
+    }
+}
+
+/// Checks a transactional write to the offsets topic against the log's producer state.
+pub(super) fn check_producer(
+    request: &RequestBody,
+    guard: Option<VerificationGuard>,
+    partition: &Partition,
+    planted: PlantedSet,
+) -> Result<(), ErrorCode> {
+    let producers = partition.log().producers();
+    match request {
+        RequestBody::WriteTxnMarkers(request) => {
+            producers.check_marker(&request.markers[0], planted)
+        }
+        RequestBody::TxnOffsetCommit(request) => {
+            let epoch = producers
+                .get(request.producer_id)
+                .map_or(0, |entry| entry.epoch);
+            if request.producer_id < 0 {
+                Err(ErrorCode::InvalidProducerIdMapping)
+            } else if request.producer_epoch < epoch {
+                Err(ErrorCode::InvalidProducerEpoch)
+            } else if guard != VerificationGuard::of(partition, request.producer_id) {
+                Err(ErrorCode::CoordinatorLoadInProgress)
+            } else {
+                Ok(())
+            }
+        }
+        _ => Ok(()),
     }
 }

@@ -18,5 +18,6 @@ pub(crate) use self::{
     markers::markers_response,
     partitioning::partition_for,
     service::{CoordinatorRequest, GroupCoordinator},
-    txn::{BrokerCall, PartitionErrors, TransactionCoordinator, Verification, transaction_error},
+    shard::{BrokerCall, CallId, CoordinatorKind},
+    txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };

@@ -11,7 +11,7 @@ use super::{
     fan_out::{self, Order, Route},
     group::{GroupShard, GroupSummary},
     runtime::{Config, Request, Runtime},
-    shard::{ReplyToken, Shard},
+    shard::{CoordinatorKind, ReplyToken, Shard},
 };
 use crate::{
     config::Layers,
@@ -45,6 +45,7 @@ struct Part {
 /// A request that the frontend hands to a coordinator.
 #[derive(Debug)]
 pub(crate) struct CoordinatorRequest {
+    pub(crate) kind: CoordinatorKind,
     pub(crate) call: Call,
     pub(crate) context: RequestContext,
     pub(crate) body: RequestBody,
@@ -56,7 +57,7 @@ pub(crate) type GroupCoordinator = Coordinator<GroupShard>;
 
 /// The coordinator of all keys whose partition of the internal topic this broker leads.
 #[derive(Debug)]
-pub(crate) struct Coordinator<S> {
+pub(crate) struct Coordinator<S: Shard> {
     pub(super) runtime: Runtime<S>,
     /// A connection executes one coordinator request at a time.
     pending: BTreeMap<ConnectionId, Pending>,
@@ -119,10 +120,11 @@ impl<S: Shard> Coordinator<S> {
             context,
             body: mut request,
             guard,
+            kind: _,
         } = request;
         let topic = env.cluster().image().topic(self.runtime.topic());
         let partitions = topic.map_or(1, |topic| topic.partition_count());
-        let route = fan_out::route(&mut request, call.version, partitions);
+        let route = S::route(&mut request, call.version, partitions);
         let request = Arc::new(request);
         let (parts, order): (Vec<(i32, Arc<RequestBody>)>, _) = match route {
             Route::One(partition) => (vec![(partition, Arc::clone(&request))], None),
@@ -150,7 +152,6 @@ impl<S: Shard> Coordinator<S> {
                 client_id: context.client_id.clone(),
                 client: call.client,
                 subject: context.subject.clone(),
-                is_write: is_write(request.api()),
                 guard,
             };
             self.runtime.submit(replicas, env, partition, token, queued);
@@ -254,25 +255,6 @@ impl<S: Shard> Coordinator<S> {
     pub(crate) fn stop(&mut self) {
         self.runtime.stop();
     }
-}
-
-/// Heartbeats rarely write, so a stable group keeps running while the ISR is too small.
-const fn is_write(api: ApiKey) -> bool {
-    matches!(
-        api,
-        ApiKey::JoinGroup
-            | ApiKey::SyncGroup
-            | ApiKey::LeaveGroup
-            | ApiKey::OffsetCommit
-            | ApiKey::OffsetDelete
-            | ApiKey::DeleteGroups
-            | ApiKey::TxnOffsetCommit
-            | ApiKey::WriteTxnMarkers
-            | ApiKey::InitProducerId
-            | ApiKey::AddPartitionsToTxn
-            | ApiKey::AddOffsetsToTxn
-            | ApiKey::EndTxn
-    )
 }
 
 /// Builds the response for a runtime error, with Kafka's substitutions.

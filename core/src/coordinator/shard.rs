@@ -7,22 +7,21 @@
 //! The records of one step share a batch if they fit in one. Otherwise they are split, so a shard
 //! must be able to load from any prefix of its records.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::fmt::Debug;
 
 use bytes::Bytes;
 
+use super::{VerificationGuard, fan_out::Route};
 use crate::{
     acl::Subject,
     batch::{Batch, BatchBuilder, BuildError, Compression, Marker, NewRecord, ProducerState},
     config::Layers,
     controller::image::{Change, MetadataImage},
     event::Event,
-    ids::TopicPartition,
+    ids::NodeId,
     planted::PlantedSet,
-    protocol::{
-        ErrorCode, RequestBody, ResponseBody,
-        messages::write_txn_markers_request::WritableTxnMarker,
-    },
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    replication::Partition,
     time::{Instant, Now},
 };
 
@@ -84,8 +83,8 @@ pub(crate) struct Caller<'request> {
 }
 
 /// The output of a step.
-#[derive(Debug, Default)]
-pub(crate) struct Effects {
+#[derive(Debug)]
+pub(crate) struct Effects<Task> {
     pub(crate) records: Vec<ShardRecord>,
     pub(crate) responses: Vec<(ReplyToken, ResponseBody)>,
     pub(crate) events: Vec<Event>,
@@ -93,15 +92,40 @@ pub(crate) struct Effects {
     pub(crate) producer: Option<ProducerState>,
     /// Appended after the records.
     pub(crate) marker: Option<Marker>,
+    /// Each starts once every record emitted so far is committed.
     pub(crate) tasks: Vec<Task>,
 }
 
-/// Work for a transactional id outside its shard. It starts once every record emitted so far is committed.
+impl<Task> Default for Effects<Task> {
+    fn default() -> Self {
+        Self {
+            records: Vec::new(),
+            responses: Vec::new(),
+            events: Vec::new(),
+            producer: None,
+            marker: None,
+            tasks: Vec::new(),
+        }
+    }
+}
+
+/// A request for the broker to deliver. It must report the response, or that there is none.
 #[derive(Debug)]
-pub(crate) enum Task {
-    /// The marker lacks its topics and coordinator epoch.
-    WriteMarkers(Arc<str>, WritableTxnMarker, BTreeSet<TopicPartition>),
-    AllocateProducerId(Arc<str>),
+pub(crate) struct BrokerCall {
+    pub(crate) id: CallId,
+    pub(crate) node: NodeId,
+    pub(crate) version: i16,
+    pub(crate) request: RequestBody,
+}
+
+/// The sender of a [`BrokerCall`], and its own number for it.
+pub(crate) type CallId = (CoordinatorKind, u64);
+
+/// One of a broker's coordinators.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CoordinatorKind {
+    Group,
+    Transaction,
 }
 
 /// A record of a known type that cannot be decoded. The shard must not serve.
@@ -111,6 +135,25 @@ pub(crate) struct CorruptRecord(pub(crate) &'static str);
 
 /// The state machine of one partition of an internal topic.
 pub(crate) trait Shard {
+    /// Work outside the shard, such as a request to another broker.
+    type Task: Debug;
+
+    /// Finds the shards of a request, in a topic with so many partitions.
+    fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route;
+
+    /// Returns whether the API is rejected while the ISR is below `min.insync.replicas`.
+    fn is_write(api: ApiKey) -> bool;
+
+    /// Checks a request against the log's producer state, before the shard changes its memory.
+    fn admit(
+        _request: &RequestBody,
+        _guard: Option<VerificationGuard>,
+        _partition: &Partition,
+        _planted: PlantedSet,
+    ) -> Result<(), ErrorCode> {
+        Ok(())
+    }
+
     /// Creates an empty shard. `seed` must differ between loads.
     fn new(layers: Layers<'_>, seed: [u8; 32], planted: PlantedSet) -> Self;
 
@@ -130,7 +173,7 @@ pub(crate) trait Shard {
     fn replay_marker(&mut self, _marker: Marker) {}
 
     /// Starts timers and catches up with the metadata image.
-    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects);
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Self::Task>);
 
     /// Handles a request whose keys all belong to this shard. Each token gets exactly one response.
     fn handle(
@@ -138,7 +181,7 @@ pub(crate) trait Shard {
         context: &ShardContext<'_>,
         caller: &Caller<'_>,
         request: &RequestBody,
-        effects: &mut Effects,
+        effects: &mut Effects<Self::Task>,
     );
 
     /// Estimates the memory that counts towards a per-broker limit, in constant time.
@@ -150,14 +193,14 @@ pub(crate) trait Shard {
     fn deadline(&self) -> Option<Instant>;
 
     /// Runs a bounded number of due timers.
-    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects);
+    fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects<Self::Task>);
 
     /// Reacts to a change that the image already contains; `None` means the image was replaced.
     fn on_metadata(
         &mut self,
         context: &ShardContext<'_>,
         change: Option<&Change>,
-        effects: &mut Effects,
+        effects: &mut Effects<Self::Task>,
     );
 
     /// Builds the response that fails all of `request` with `error`.

@@ -11,6 +11,7 @@ use crate::{
         AnyRequest, ControllerRequest, PlacementRequest, VoterRequest,
         decide::credentials::describe_credentials,
     },
+    coordinator::CoordinatorKind,
     protocol::RequestBody,
 };
 
@@ -94,12 +95,16 @@ impl Frontend {
             | RequestBody::ListGroups(_)
             | RequestBody::DescribeGroups(_)
             | RequestBody::ConsumerGroupDescribe(_)
-            | RequestBody::DeleteGroups(_)
-            | RequestBody::AddPartitionsToTxn(_)
+            | RequestBody::DeleteGroups(_) => {
+                self.coordinate(CoordinatorKind::Group, call, context, body, None)
+            }
+            RequestBody::AddPartitionsToTxn(_)
             | RequestBody::AddOffsetsToTxn(_)
             | RequestBody::EndTxn(_)
             | RequestBody::DescribeTransactions(_)
-            | RequestBody::ListTransactions(_) => self.coordinate(call, context, body, None),
+            | RequestBody::ListTransactions(_) => {
+                self.coordinate(CoordinatorKind::Transaction, call, context, body, None)
+            }
             RequestBody::TxnOffsetCommit(_) => {
                 verification::execute(self, services, call, context, body)
             }

@@ -10,7 +10,7 @@ use std::{
 
 use super::{Call, Frontend, RequestContext, RequestToken, Services, markers};
 use crate::{
-    coordinator::BrokerCall,
+    coordinator::{BrokerCall, CallId},
     ids::ConnectionId,
     protocol::{ClientId, ResponseBody},
     replication::AckToken,
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LocalCaller {
     /// A [`BrokerCall`], by its id.
-    Transactions(u64),
+    Broker(CallId),
     /// A marker that the group coordinator appends.
     Marker(AckToken),
 }
@@ -28,7 +28,7 @@ pub(super) enum LocalCaller {
 pub(super) struct LocalCalls {
     callers: BTreeMap<ConnectionId, LocalCaller>,
     last: u64,
-    responses: VecDeque<(u64, ResponseBody)>,
+    responses: VecDeque<(CallId, ResponseBody)>,
 }
 
 impl LocalCalls {
@@ -50,7 +50,7 @@ impl Frontend {
     pub(crate) fn call_locally(&mut self, services: &mut Services<'_>, request: BrokerCall) {
         let call = self
             .local
-            .start(LocalCaller::Transactions(request.id), request.version);
+            .start(LocalCaller::Broker(request.id), request.version);
         let context = RequestContext {
             subject: None,
             principal: Arc::clone(&self.anonymous),
@@ -60,7 +60,7 @@ impl Frontend {
         self.open_then_execute(services, call, context, request.request);
     }
 
-    pub(crate) fn poll_local_response(&mut self) -> Option<(u64, ResponseBody)> {
+    pub(crate) fn poll_local_response(&mut self) -> Option<(CallId, ResponseBody)> {
         self.local.responses.pop_front()
     }
 
@@ -76,7 +76,7 @@ impl Frontend {
             .remove(&call.token.connection)
             .expect("one response per call")
         {
-            LocalCaller::Transactions(id) => self.local.responses.push_back((id, response)),
+            LocalCaller::Broker(id) => self.local.responses.push_back((id, response)),
             LocalCaller::Marker(token) => {
                 markers::on_group_response(self, services, token, &response)
             }

@@ -11,7 +11,7 @@ use crate::{
         Capability,
         decide::{OFFSETS_TOPIC, is_internal_topic},
     },
-    coordinator::markers_response,
+    coordinator::{CoordinatorKind, markers_response},
     protocol::{
         ErrorCode, RequestBody, ResponseBody,
         messages::{
@@ -100,6 +100,7 @@ pub(super) fn execute(
                             .local
                             .start(LocalCaller::Marker(token), call.version);
                         frontend.coordinate(
+                            CoordinatorKind::Group,
                             call,
                             context,
                             RequestBody::WriteTxnMarkers(part),

@@ -11,7 +11,7 @@ use crate::{
     acl::Authorizer,
     boundary::{self, Output},
     config::{MemoryBudget, StaticConfig},
-    coordinator::{CoordinatorRequest, VerificationGuard},
+    coordinator::{CoordinatorKind, CoordinatorRequest, VerificationGuard},
     event::Event,
     forwarding::{self, ENVELOPE, Principal},
     ids::ConnectionId,
@@ -299,12 +299,14 @@ impl Frontend {
 
     fn coordinate(
         &mut self,
+        kind: CoordinatorKind,
         call: Call,
         context: &RequestContext,
         body: RequestBody,
         guard: Option<VerificationGuard>,
     ) {
         self.coordinator_requests.push_back(CoordinatorRequest {
+            kind,
             call,
             context: context.clone(),
             body,

@@ -6,6 +6,7 @@ use super::{Call, Frontend, RequestContext, Services};
 use crate::{
     batch::{NO_PRODUCER_EPOCH, NO_PRODUCER_ID},
     controller::Capability,
+    coordinator::CoordinatorKind,
     protocol::{
         ErrorCode, RequestBody,
         messages::{InitProducerIdRequestData, InitProducerIdResponseData},
@@ -62,6 +63,7 @@ pub(super) fn execute(
                 .broker_number("transaction.max.timeout.ms");
             if (1..=max_ms.unwrap_or(0)).contains(&request.transaction_timeout_ms.into()) {
                 return frontend.coordinate(
+                    CoordinatorKind::Transaction,
                     call,
                     context,
                     RequestBody::InitProducerId(request),

@@ -10,7 +10,8 @@ use crate::{
     batch::BatchHeader,
     controller::decide::{OFFSETS_TOPIC, is_internal_topic},
     coordinator::{
-        PartitionErrors, Verification, VerificationGuard, partition_for, txn_commit_error,
+        CoordinatorKind, PartitionErrors, Verification, VerificationGuard, partition_for,
+        txn_commit_error,
     },
     ids::ConnectionId,
     planted::Planted,
@@ -259,7 +260,13 @@ fn finish(frontend: &mut Frontend, services: &mut Services<'_>, write: Write) {
             .filter(|partition| !verified.is_needed(slot, partition))?;
         VerificationGuard::of(partition, request.producer_id)
     });
-    frontend.coordinate(call, &context, RequestBody::TxnOffsetCommit(request), guard);
+    frontend.coordinate(
+        CoordinatorKind::Group,
+        call,
+        &context,
+        RequestBody::TxnOffsetCommit(request),
+        guard,
+    );
 }
 
 impl Frontend {

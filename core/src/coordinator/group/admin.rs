@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use super::{
-    GroupShard,
+    Effects, GroupShard,
     classic::ClassicGroup,
     membership::Membership,
     responses::{Rejection, ResponseBudget, code_of, text},
 };
 use crate::{
     controller::image::MetadataImage,
-    coordinator::shard::{Effects, ShardContext},
+    coordinator::shard::ShardContext,
     protocol::{
         ErrorCode, KafkaString,
         consumer::PROTOCOL_TYPE,

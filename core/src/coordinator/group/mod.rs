@@ -41,18 +41,25 @@ use self::{
     timers::Timers,
 };
 pub(crate) use self::{offsets::txn_commit_error, responses::error_response as group_error};
-use super::shard::{Caller, CorruptRecord, Effects, Shard, ShardContext};
+use super::{
+    VerificationGuard,
+    fan_out::{self, Route},
+    shard::{Caller, CorruptRecord, Shard, ShardContext},
+};
 use crate::{
     batch::Marker,
     config::Layers,
     controller::image::{Change, ResourceKind},
     planted::PlantedSet,
-    protocol::{ErrorCode, RequestBody, ResponseBody},
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    replication::Partition,
     time::Instant,
 };
 
 /// A name or id. Always a copy, so that state never keeps a request frame alive.
 type Id = Arc<str>;
+
+type Effects = super::shard::Effects<std::convert::Infallible>;
 
 /// The most timers, or groups of an expiry sweep, that one step handles.
 const WORK_PER_STEP: usize = 256;
@@ -279,6 +286,36 @@ impl GroupShard {
 }
 
 impl Shard for GroupShard {
+    type Task = std::convert::Infallible;
+
+    fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
+        fan_out::route_group(request, version, partitions)
+    }
+
+    /// Heartbeats rarely write, so a stable group keeps running while the ISR is too small.
+    fn is_write(api: ApiKey) -> bool {
+        matches!(
+            api,
+            ApiKey::JoinGroup
+                | ApiKey::SyncGroup
+                | ApiKey::LeaveGroup
+                | ApiKey::OffsetCommit
+                | ApiKey::OffsetDelete
+                | ApiKey::DeleteGroups
+                | ApiKey::TxnOffsetCommit
+                | ApiKey::WriteTxnMarkers
+        )
+    }
+
+    fn admit(
+        request: &RequestBody,
+        guard: Option<VerificationGuard>,
+        partition: &Partition,
+        planted: PlantedSet,
+    ) -> Result<(), ErrorCode> {
+        super::guard::check_producer(request, guard, partition, planted)
+    }
+
     fn new(layers: Layers<'_>, seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
             settings: Settings::read(layers),

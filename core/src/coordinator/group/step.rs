@@ -3,7 +3,7 @@
 use rand_chacha::{ChaCha12Rng, rand_core::Rng};
 
 use super::{
-    Id,
+    Effects, Id,
     records::{Key, Value},
     responses::Rejection,
     settings::{GroupSetting, Settings},
@@ -13,7 +13,7 @@ use crate::{
     acl::Subject,
     batch::Compression,
     controller::image::MetadataImage,
-    coordinator::shard::{Effects, ReplyToken, ShardRecord},
+    coordinator::shard::{ReplyToken, ShardRecord},
     event::Event,
     ids::Uuid,
     planted::PlantedSet,

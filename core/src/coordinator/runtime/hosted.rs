@@ -28,11 +28,11 @@ const RELOAD_BACKOFF_MS: u64 = 1_000;
 const RELOAD_BACKOFF_MS_MAX: u64 = 64_000;
 
 #[derive(Debug)]
-enum State<S> {
+enum State<S: Shard> {
     /// The log is not open yet, or the replica has not taken up the leadership.
     Opening,
     Loading(S, Loader),
-    Active(S, Writer),
+    Active(S, Writer<S::Task>),
     Failed {
         retry_at: Instant,
     },
@@ -40,7 +40,7 @@ enum State<S> {
 
 /// A shard and the requests that wait for it.
 #[derive(Debug)]
-pub(super) struct Hosted<S> {
+pub(super) struct Hosted<S: Shard> {
     slot: SlotId,
     epoch: Epoch,
     /// The number of the current load; 0 before the first.
@@ -49,7 +49,7 @@ pub(super) struct Hosted<S> {
     /// Requests that the shard has not seen, in arrival order.
     queue: BTreeMap<ReplyToken, Request>,
     wait_until: Instant,
-    effects: Effects,
+    effects: Effects<S::Task>,
     append_failure: Option<AppendFailure>,
     backoff_ms: u64,
     /// As of the latest step.
@@ -132,7 +132,7 @@ impl<S: Shard> Hosted<S> {
         &mut self,
         replicas: &ReplicaManager,
         env: &Env<'_>,
-        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects),
+        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects<S::Task>),
     ) {
         if let State::Active(shard, _) = &mut self.state
             && let Some(partition) = replicas.partitions().get(self.slot)
@@ -146,7 +146,7 @@ impl<S: Shard> Hosted<S> {
     }
 
     /// Fails every waiting request. A loaded shard must be dropped afterwards.
-    pub(super) fn reject_all(&mut self, resources: &mut Resources, error: ErrorCode) {
+    pub(super) fn reject_all(&mut self, resources: &mut Resources<S::Task>, error: ErrorCode) {
         let reject = |token| (token, Err(error));
         if let State::Active(_, writer) = &self.state {
             resources.replies.extend(writer.started().map(reject));
@@ -158,7 +158,7 @@ impl<S: Shard> Hosted<S> {
 
     pub(super) fn step(
         &mut self,
-        resources: &mut Resources,
+        resources: &mut Resources<S::Task>,
         replicas: &mut ReplicaManager,
         env: &mut Env<'_>,
         all_shards_bytes: usize,
@@ -198,7 +198,7 @@ impl<S: Shard> Hosted<S> {
         self.deadline = deadlines.into_iter().flatten().min().map(defer);
     }
 
-    fn start_load(&mut self, resources: &mut Resources, replica: &mut Replica<'_, '_>) {
+    fn start_load(&mut self, resources: &mut Resources<S::Task>, replica: &mut Replica<'_, '_>) {
         if matches!(self.state, State::Failed { retry_at } if retry_at <= replica.now()) {
             self.state = State::Opening;
         }
@@ -220,7 +220,7 @@ impl<S: Shard> Hosted<S> {
 
     fn continue_load(
         &mut self,
-        resources: &mut Resources,
+        resources: &mut Resources<S::Task>,
         replica: &mut Replica<'_, '_>,
     ) -> Result<(), String> {
         let State::Loading(shard, loader) = &mut self.state else {
@@ -251,7 +251,7 @@ impl<S: Shard> Hosted<S> {
 
     fn serve(
         &mut self,
-        resources: &mut Resources,
+        resources: &mut Resources<S::Task>,
         replica: &mut Replica<'_, '_>,
     ) -> Result<(), String> {
         let State::Active(shard, writer) = &mut self.state else {
@@ -268,14 +268,16 @@ impl<S: Shard> Hosted<S> {
         let context = context(replica.env, replica.partition(), self.other_shards_bytes);
         while let Some((token, request)) = self.queue.pop_first() {
             if writer.is_full()
-                || request.is_write && replica.partition().check_writable(Acks::All).is_err()
+                || S::is_write(request.body.api())
+                    && replica.partition().check_writable(Acks::All).is_err()
             {
                 resources
                     .replies
                     .push_back((token, Err(ErrorCode::CoordinatorNotAvailable)));
                 continue;
             }
-            if let Err(error) = request.check_producer(replica.partition(), replica.env.io.planted)
+            let planted = replica.env.io.planted;
+            if let Err(error) = S::admit(&request.body, request.guard, replica.partition(), planted)
             {
                 resources.replies.push_back((token, Err(error)));
                 continue;
@@ -308,7 +310,12 @@ impl<S: Shard> Hosted<S> {
     }
 
     /// Drops the shard, whose memory no longer matches the log.
-    fn fail(&mut self, resources: &mut Resources, replica: &mut Replica<'_, '_>, reason: String) {
+    fn fail(
+        &mut self,
+        resources: &mut Resources<S::Task>,
+        replica: &mut Replica<'_, '_>,
+        reason: String,
+    ) {
         self.reject_all(resources, ErrorCode::NotCoordinator);
         self.effects = Effects::default();
         self.state = State::Failed {

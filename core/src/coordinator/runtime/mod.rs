@@ -16,14 +16,13 @@ use std::{
 use self::{hosted::Hosted, loader::Throttle};
 use super::{
     VerificationGuard,
-    shard::{Effects, ReplyToken, Shard, ShardContext, Task},
+    shard::{Effects, ReplyToken, Shard, ShardContext},
 };
 use crate::{
     acl::Subject,
     batch::Compression,
     controller::{Capability, image::Change},
     ids::{Epoch, Uuid},
-    planted::PlantedSet,
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
@@ -51,37 +50,7 @@ pub(super) struct Request {
     pub(super) client_id: ClientId,
     pub(super) client: IpAddr,
     pub(super) subject: Option<Arc<Subject>>,
-    /// Whether the request is rejected while the ISR is below `min.insync.replicas`.
-    pub(super) is_write: bool,
     pub(super) guard: Option<VerificationGuard>,
-}
-
-impl Request {
-    /// Checks a transactional write against the log's producer state, before the shard changes its memory.
-    fn check_producer(&self, partition: &Partition, planted: PlantedSet) -> Result<(), ErrorCode> {
-        let producers = partition.log().producers();
-        match &*self.body {
-            RequestBody::WriteTxnMarkers(request) => {
-                producers.check_marker(&request.markers[0], planted)
-            }
-            RequestBody::TxnOffsetCommit(request) => {
-                if request.producer_id < 0 {
-                    Err(ErrorCode::InvalidProducerIdMapping)
-                } else if request.producer_epoch
-                    < producers
-                        .get(request.producer_id)
-                        .map_or(0, |entry| entry.epoch)
-                {
-                    Err(ErrorCode::InvalidProducerEpoch)
-                } else if self.guard != VerificationGuard::of(partition, request.producer_id) {
-                    Err(ErrorCode::CoordinatorLoadInProgress)
-                } else {
-                    Ok(())
-                }
-            }
-            _ => Ok(()),
-        }
-    }
 }
 
 /// One load of one shard.
@@ -98,7 +67,7 @@ pub(super) type Reply = (ReplyToken, Result<ResponseBody, ErrorCode>);
 
 /// The state that all shards of a runtime use.
 #[derive(Debug)]
-struct Resources {
+struct Resources<Task> {
     config: Config,
     throttle: Throttle,
     /// Numbers loads, so that a late read or append result never reaches a later load.
@@ -109,8 +78,8 @@ struct Resources {
 
 /// All shards of one coordinator.
 #[derive(Debug)]
-pub(super) struct Runtime<S> {
-    resources: Resources,
+pub(super) struct Runtime<S: Shard> {
+    resources: Resources<S::Task>,
     shards: BTreeMap<i32, Box<Hosted<S>>>,
     dirty: BTreeSet<i32>,
     /// The earliest deadline of any shard, cached because the host asks for it after every input.
@@ -174,7 +143,7 @@ impl<S: Shard> Runtime<S> {
         self.resources.config.topic
     }
 
-    pub(super) fn poll_task(&mut self) -> Option<(ShardId, Task)> {
+    pub(super) fn poll_task(&mut self) -> Option<(ShardId, S::Task)> {
         self.resources.tasks.pop_front()
     }
 
@@ -190,7 +159,7 @@ impl<S: Shard> Runtime<S> {
         replicas: &ReplicaManager,
         env: &Env<'_>,
         id: ShardId,
-        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects),
+        change: impl FnOnce(&mut S, &ShardContext<'_>, &mut Effects<S::Task>),
     ) {
         if let Some(shard) = self.shards.get_mut(&id.index)
             && shard.load() == id.load

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{Replica, Reply};
 use crate::{
     batch::{Batch, BatchBuilder, Compression, HEADER_SIZE, ProducerState},
-    coordinator::shard::{Effects, ReplyToken, ShardRecord, Task},
+    coordinator::shard::{Effects, ReplyToken, ShardRecord},
     ids::Offset,
     planted::Planted,
     protocol::{ErrorCode, ResponseBody},
@@ -28,7 +28,7 @@ struct Held {
 
 /// The write path of a loaded shard.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct Writer<Task> {
     /// The log end that the shard's memory reflects.
     end: Offset,
     /// The end offset and size of each uncommitted batch.
@@ -42,7 +42,7 @@ pub(super) struct Writer {
     tasks: VecDeque<(Offset, Task)>,
 }
 
-impl Writer {
+impl<Task> Writer<Task> {
     pub(super) const fn new(end: Offset) -> Self {
         Self {
             end,
@@ -78,7 +78,7 @@ impl Writer {
     pub(super) fn write(
         &mut self,
         replica: &mut Replica<'_, '_>,
-        effects: &mut Effects,
+        effects: &mut Effects<Task>,
     ) -> Result<(), String> {
         let Effects {
             records,

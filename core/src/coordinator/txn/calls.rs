@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
+    coordinator::shard::{BrokerCall, CoordinatorKind},
     ids::{NodeId, TopicName, TopicPartition},
     protocol::{
         ApiKey, ErrorCode, RequestBody, ResponseBody,
@@ -22,15 +23,6 @@ const TOPIC_BYTES_MAX: usize = 256;
 
 /// The result for each partition. A partition is missing if there was no response.
 pub(crate) type PartitionErrors = BTreeMap<TopicPartition, ErrorCode>;
-
-/// A request for the broker to deliver. It must report the response, or that there is none.
-#[derive(Debug)]
-pub(crate) struct BrokerCall {
-    pub(crate) id: u64,
-    pub(crate) node: NodeId,
-    pub(crate) version: i16,
-    pub(crate) request: RequestBody,
-}
 
 #[derive(Debug)]
 pub(super) enum Item {
@@ -129,7 +121,7 @@ impl Calls {
         self.last_id += 1;
         self.in_flight.insert(self.last_id, (route, tickets));
         Some(BrokerCall {
-            id: self.last_id,
+            id: (CoordinatorKind::Transaction, self.last_id),
             node,
             version,
             request,

@@ -20,16 +20,16 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-pub(crate) use self::calls::{BrokerCall, PartitionErrors};
+pub(crate) use self::calls::PartitionErrors;
 pub(crate) use self::requests::error_response as transaction_error;
 use self::{
     calls::{Calls, Item, Outcome},
     sender::{MarkerSender, Owner},
-    shard::TransactionShard,
+    shard::{Task, TransactionShard},
 };
 use super::{
     CoordinatorRequest, group::Matcher, partition_for, runtime::Config, service::Coordinator,
-    shard::Task,
+    shard::BrokerCall,
 };
 use crate::{
     batch::Compression,

@@ -12,19 +12,30 @@ use super::{
 use crate::{
     config::Layers,
     controller::{Capability, image::Change},
-    coordinator::shard::{
-        Caller, CorruptRecord, Effects, ReplyToken, Shard, ShardContext, ShardRecord, Task,
+    coordinator::{
+        fan_out::{self, Route},
+        shard::{Caller, CorruptRecord, ReplyToken, Shard, ShardContext, ShardRecord},
     },
     event::Event,
+    ids::TopicPartition,
     planted::{Planted, PlantedSet},
     protocol::{
-        ErrorCode, RequestBody, ResponseBody,
+        ApiKey, ErrorCode, RequestBody, ResponseBody,
         messages::write_txn_markers_request::WritableTxnMarker,
     },
     time::Instant,
 };
 
 type Id = Arc<str>;
+type Effects = crate::coordinator::shard::Effects<Task>;
+
+/// Work for a transactional id outside its shard.
+#[derive(Debug)]
+pub(crate) enum Task {
+    /// The marker lacks its topics and coordinator epoch.
+    WriteMarkers(Id, WritableTxnMarker, BTreeSet<TopicPartition>),
+    AllocateProducerId(Id),
+}
 
 /// A request waits this long for the previous transaction's markers. Kafka rejects it at once, which costs the client a backoff.
 const WAIT_MS: u64 = 1_000;
@@ -295,6 +306,16 @@ fn estimated_bytes(id: &str, txn: &Transaction) -> usize {
 }
 
 impl Shard for TransactionShard {
+    type Task = Task;
+
+    fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
+        fan_out::route_transaction(request, version, partitions)
+    }
+
+    fn is_write(api: ApiKey) -> bool {
+        !matches!(api, ApiKey::DescribeTransactions | ApiKey::ListTransactions)
+    }
+
     fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
         Self {
             entries: BTreeMap::new(),

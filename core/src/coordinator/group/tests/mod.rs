@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use self::requests::*;
-use super::{GroupShard, responses::text};
+use super::{Effects, GroupShard, responses::text};
 use crate::{
     config::StaticConfig,
     controller::{
@@ -22,7 +22,7 @@ use crate::{
         image::MetadataImage,
         records::{FeatureLevelV1, METADATA_VERSION, PartitionV1, Record, RemoveTopicV1, TopicV1},
     },
-    coordinator::shard::{Caller, Effects, ReplyToken, Shard, ShardContext, ShardRecord},
+    coordinator::shard::{Caller, ReplyToken, Shard, ShardContext, ShardRecord},
     event::Event,
     ids::{Epoch, NodeId, Uuid},
     planted::PlantedSet,

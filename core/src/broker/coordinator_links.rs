@@ -1,16 +1,15 @@
-//! Connections to other brokers for verifications and markers.
+//! Connections to other brokers for the requests of coordinators.
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
+
 use crate::{
     client::Address,
-    coordinator::BrokerCall,
+    coordinator::{self, BrokerCall},
     ids::NodeId,
     peer::{Call, CallId, Lane, PeerConfig, Peers},
-    protocol::{
-        RequestBody, ResponseBody, decode_body, encode_body,
-        messages::{AddPartitionsToTxnRequestData, WriteTxnMarkersRequestData},
-    },
+    protocol::{ClientRequest, RequestBody, ResponseBody, decode_body, encode_body},
     time::Instant,
 };
 
@@ -23,13 +22,16 @@ const FIRST_CONNECTION: u64 = 1 << 40;
 const TIMEOUT_MS: u64 = 7_000;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
+type Decoder = fn(i16, Bytes) -> Option<ResponseBody>;
+
 #[derive(Debug)]
-pub(super) struct TxnLinks {
+pub(super) struct CoordinatorLinks {
     pub(super) peers: Peers,
-    calls: BTreeMap<CallId, (Lane, i16)>,
+    calls: BTreeMap<CallId, (coordinator::CallId, i16, Decoder)>,
+    last_id: u64,
 }
 
-impl TxnLinks {
+impl CoordinatorLinks {
     pub(super) fn new(node: NodeId, seed: u64) -> Self {
         Self {
             peers: Peers::new(
@@ -38,21 +40,20 @@ impl TxnLinks {
                 FIRST_CONNECTION,
             ),
             calls: BTreeMap::new(),
+            last_id: 0,
         }
     }
 
     pub(super) fn call(&mut self, now: Instant, address: Option<Address>, call: &BrokerCall) {
-        let (id, version) = (CallId(call.id), call.version);
-        let (lane, body) = match &call.request {
-            RequestBody::AddPartitionsToTxn(request) => {
-                (VERIFICATIONS, encode_body(version, request))
-            }
-            RequestBody::WriteTxnMarkers(request) => (MARKERS, encode_body(version, request)),
+        let version = call.version;
+        let (lane, (body, decoder)) = match &call.request {
+            RequestBody::AddPartitionsToTxn(request) => (VERIFICATIONS, encode(version, request)),
+            RequestBody::WriteTxnMarkers(request) => (MARKERS, encode(version, request)),
             other => unreachable!("{:?} is only called locally", other.api()),
         };
         // Without an address the call fails at once.
         self.peers
-            .set_address(now, call.node, lane, address.filter(|_| body.is_ok()));
+            .set_address(now, call.node, lane, address.filter(|_| body.is_some()));
         let request = Call {
             api_key: call.request.api().key(),
             version,
@@ -60,24 +61,29 @@ impl TxnLinks {
             timeout_ms: TIMEOUT_MS,
             answer_bytes_max: RESPONSE_BYTES_MAX,
         };
-        self.calls.insert(id, (lane, version));
+        self.last_id += 1;
+        let id = CallId(self.last_id);
+        self.calls.insert(id, (call.id, version, decoder));
         self.peers.call(now, call.node, lane, id, request);
     }
 
-    pub(super) fn poll_response(&mut self) -> Option<(u64, Option<ResponseBody>)> {
+    pub(super) fn poll_response(&mut self) -> Option<(coordinator::CallId, Option<ResponseBody>)> {
         let answer = self.peers.poll_answer()?;
-        let (lane, version) = self
+        let (id, version, decode) = self
             .calls
             .remove(&answer.id)
             .expect("one response per call");
-        let response = answer.outcome.ok().and_then(|body| match lane {
-            MARKERS => decode_body::<WriteTxnMarkersRequestData>(version, body)
-                .ok()
-                .map(Into::into),
-            _ => decode_body::<AddPartitionsToTxnRequestData>(version, body)
-                .ok()
-                .map(Into::into),
-        });
-        Some((answer.id.0, response))
+        Some((
+            id,
+            answer.outcome.ok().and_then(|body| decode(version, body)),
+        ))
     }
+}
+
+fn encode<R: ClientRequest<Response: Into<ResponseBody>>>(
+    version: i16,
+    request: &R,
+) -> (Option<Bytes>, Decoder) {
+    let decode: Decoder = |version, body| decode_body::<R>(version, body).ok().map(Into::into);
+    (encode_body(version, request).ok(), decode)
 }
