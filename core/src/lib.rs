@@ -57,5 +57,6 @@ mod replica_manager;
 pub mod replication;
 mod request;
 pub mod security;
+mod share;
 pub mod storage;
 pub mod time;

@@ -142,6 +142,9 @@ planted! {
     B170 "journal-acked-before-fsync" "A journal record counts as durable as soon as it is written.",
     B171 "journal-overwritten-early" "The journal reuses the space of records whose segments are not fsynced.",
     B172 "journal-replayed-over-truncation" "A log is truncated while the journal still holds its records.",
+    B180 "expired-lock-archives" "A record whose acquisition lock expires is archived, whatever its delivery count.",
+    B181 "session-end-frees-all-locks" "The end of a share session releases the records of all members.",
+    B182 "snapshot-drops-batches" "The share coordinator stores only the start offset, and forgets the acknowledgements above it.",
 }
 
 /// The bugs switched on in one broker, and the cap on its internal limits.

@@ -291,6 +291,12 @@ fn config(
         ("group.initial.rebalance.delay.ms", "0"),
         ("offsets.topic.num.partitions", &replicas),
         ("offsets.topic.replication.factor", &replicas),
+        ("share.coordinator.state.topic.num.partitions", &replicas),
+        (
+            "share.coordinator.state.topic.replication.factor",
+            &replicas,
+        ),
+        ("share.coordinator.state.topic.min.isr", min_isr),
         ("transaction.state.log.num.partitions", &replicas),
         ("transaction.state.log.replication.factor", &replicas),
         ("transaction.state.log.min.isr", min_isr),

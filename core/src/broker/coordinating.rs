@@ -6,9 +6,10 @@ use crate::{
     controller::image::Change,
     coordinator::{
         BrokerCall, CallId, CoordinatorKind, CoordinatorRequest, GroupCoordinator,
-        TransactionCoordinator,
+        ShareCoordinator, TransactionCoordinator,
     },
-    ids::{ConnectionId, NodeId},
+    frontend::Frontend,
+    ids::ConnectionId,
     protocol::ResponseBody,
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Context, SlotId},
@@ -20,6 +21,7 @@ use crate::{
 pub(super) struct Coordinators {
     pub(super) groups: GroupCoordinator,
     pub(super) transactions: TransactionCoordinator,
+    pub(super) shares: ShareCoordinator,
 }
 
 impl Coordinators {
@@ -27,6 +29,7 @@ impl Coordinators {
         Self {
             groups: GroupCoordinator::new(layers),
             transactions: TransactionCoordinator::new(layers),
+            shares: ShareCoordinator::new(layers),
         }
     }
 
@@ -34,20 +37,26 @@ impl Coordinators {
         match request.kind {
             CoordinatorKind::Group => self.groups.submit(replicas, env, request),
             CoordinatorKind::Transaction => self.transactions.submit(replicas, env, request),
+            CoordinatorKind::Share => self.shares.shards.submit(replicas, env, request),
         }
     }
 
     fn run(&mut self, replicas: &mut ReplicaManager, env: &mut Env<'_>) -> bool {
-        self.groups.run(replicas, env) | self.transactions.run(replicas, env)
+        self.groups.run(replicas, env)
+            | self.transactions.run(replicas, env)
+            | self.shares.run(&mut self.groups, replicas, env)
     }
 
     fn poll_response(&mut self) -> Option<(Call, ResponseBody)> {
         let response = self.groups.poll_response();
-        response.or_else(|| self.transactions.poll_response())
+        response
+            .or_else(|| self.transactions.poll_response())
+            .or_else(|| self.shares.shards.poll_response())
     }
 
-    fn poll_call(&mut self, local: NodeId) -> Option<BrokerCall> {
-        self.transactions.poll_call(local)
+    fn poll_call(&mut self, env: &Env<'_>) -> Option<BrokerCall> {
+        let call = self.transactions.poll_call(env.cluster().node_id());
+        call.or_else(|| self.shares.poll_call(env))
     }
 
     fn on_response(
@@ -62,6 +71,7 @@ impl Coordinators {
                 self.transactions
                     .on_response(replicas, env, call, response.as_ref())
             }
+            CoordinatorKind::Share => self.shares.on_response(env, call, response),
             CoordinatorKind::Group => unreachable!("the group coordinator calls no broker"),
         }
     }
@@ -70,6 +80,7 @@ impl Coordinators {
         match origin {
             Origin::GroupCoordinator => self.groups.on_completed(completed),
             Origin::TransactionCoordinator => self.transactions.shards.on_completed(completed),
+            Origin::ShareCoordinator => self.shares.shards.on_completed(completed),
             Origin::Client => unreachable!("the frontend takes its own results"),
         }
     }
@@ -77,21 +88,25 @@ impl Coordinators {
     fn on_metadata(&mut self, replicas: &ReplicaManager, env: &Env<'_>, change: Option<&Change>) {
         self.groups.on_metadata(replicas, env, change);
         self.transactions.shards.on_metadata(replicas, env, change);
+        self.shares.shards.on_metadata(replicas, env, change);
     }
 
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
         self.groups.on_closed(connection);
         self.transactions.on_closed(connection);
+        self.shares.shards.on_closed(connection);
     }
 
     pub(super) fn on_partition_change(&mut self, replicas: &ReplicaManager, slot: SlotId) {
         self.groups.on_partition_change(replicas, slot);
         self.transactions.shards.on_partition_change(replicas, slot);
+        self.shares.shards.on_partition_change(replicas, slot);
     }
 
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.groups.on_timeout(now);
         self.transactions.shards.on_timeout(now);
+        self.shares.shards.on_timeout(now);
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -99,12 +114,14 @@ impl Coordinators {
             .deadline()
             .into_iter()
             .chain(self.transactions.deadline())
+            .chain(self.shares.deadline())
             .min()
     }
 
     pub(super) fn stop(&mut self) {
         self.groups.stop();
         self.transactions.shards.stop();
+        self.shares.shards.stop();
     }
 }
 
@@ -132,8 +149,9 @@ impl Broker {
             let (coordinators, replicas, env) = self.coordinator();
             coordinators.submit(replicas, &env, request);
         }
+        let mut busy = self.settle_shares();
         let (coordinators, replicas, mut env) = self.coordinator();
-        let mut busy = coordinators.run(replicas, &mut env);
+        busy |= coordinators.run(replicas, &mut env);
         while let Some((call, response)) = self.coordinators.poll_response() {
             busy = true;
             self.with_frontend(|frontend, services| frontend.answer(services, call, response));
@@ -141,6 +159,24 @@ impl Broker {
         busy |= self.settle_broker_calls();
         while let Some(connection) = self.frontend.poll_evicted() {
             self.coordinators.on_closed(connection);
+        }
+        busy || self.frontend.shares.has_work()
+    }
+
+    /// Runs the share fetches, and carries their state to the share coordinators.
+    fn settle_shares(&mut self) -> bool {
+        for (id, outcome) in self.coordinators.shares.take_outcomes() {
+            self.frontend.shares.on_outcome(id, outcome);
+        }
+        let busy = self.frontend.shares.has_work();
+        if busy {
+            for (id, key, op) in self
+                .with_frontend(Frontend::settle_shares)
+                .into_iter()
+                .flatten()
+            {
+                self.coordinators.shares.send(self.now.instant, id, key, op);
+            }
         }
         busy
     }
@@ -152,7 +188,9 @@ impl Broker {
             let (coordinators, _, env) = self.coordinator();
             coordinators.transactions.verify(&env, verification);
         }
-        while let Some(call) = self.coordinators.poll_call(self.config.node_id) {
+        while let (coordinators, _, env) = self.coordinator()
+            && let Some(call) = coordinators.poll_call(&env)
+        {
             busy = true;
             if call.node == self.config.node_id {
                 self.with_frontend(|frontend, services| frontend.call_locally(services, call));

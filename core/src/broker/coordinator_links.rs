@@ -16,6 +16,7 @@ use crate::{
 /// A verification may wait for a marker, so they need separate connections. These lanes only lend their settings.
 const VERIFICATIONS: Lane = Lane::Clients;
 const MARKERS: Lane = Lane::Controller;
+const SHARE_STATE: Lane = Lane::Replication;
 /// Keeps the connection ids apart from those of the broker's other links.
 const FIRST_CONNECTION: u64 = 1 << 40;
 /// Longer than the other broker waits for replication.
@@ -49,6 +50,16 @@ impl CoordinatorLinks {
         let (lane, (body, decoder)) = match &call.request {
             RequestBody::AddPartitionsToTxn(request) => (VERIFICATIONS, encode(version, request)),
             RequestBody::WriteTxnMarkers(request) => (MARKERS, encode(version, request)),
+            RequestBody::ListOffsets(request) => (SHARE_STATE, encode(version, request)),
+            RequestBody::InitializeShareGroupState(request) => {
+                (SHARE_STATE, encode(version, request))
+            }
+            RequestBody::ReadShareGroupState(request) => (SHARE_STATE, encode(version, request)),
+            RequestBody::WriteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
+            RequestBody::DeleteShareGroupState(request) => (SHARE_STATE, encode(version, request)),
+            RequestBody::ReadShareGroupStateSummary(request) => {
+                (SHARE_STATE, encode(version, request))
+            }
             other => unreachable!("{:?} is only called locally", other.api()),
         };
         // Without an address the call fails at once.

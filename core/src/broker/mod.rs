@@ -39,13 +39,14 @@ use std::collections::VecDeque;
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-pub use status::{ReplicaStatus, Status};
+pub use status::{ReplicaStatus, ShareStatus, Status};
 
 use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};
-pub use crate::coordinator::GroupSummary;
+pub use crate::coordinator::{GroupSummary, SharePartitionSummary};
 pub use crate::frontend::CompressedProduce;
 pub use crate::replica_manager::ScrubTotals;
+pub use crate::share::ShareTotals;
 use crate::{
     cluster::Cluster,
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},

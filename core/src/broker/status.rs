@@ -8,11 +8,12 @@ use crate::{
         image::{BrokerImage, TopicImage},
         internal_partitions_to_grow,
     },
-    coordinator::GroupSummary,
+    coordinator::{GroupSummary, SharePartitionSummary},
     ids::{NodeId, Offset, TopicPartition},
     raft::RaftProbe,
     replica_manager::ScrubTotals,
     replication::{Partition, PartitionState},
+    share::ShareTotals,
 };
 
 /// Bounds the names and offsets of the groups in one snapshot, and with them the size of a scrape.
@@ -50,6 +51,18 @@ pub struct Status {
     pub internal_partitions_to_grow: usize,
     /// The progress of the background scrub.
     pub scrub: ScrubTotals,
+    /// The share groups, apart from their members.
+    pub shares: ShareStatus,
+}
+
+/// A broker's part in share groups.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ShareStatus {
+    /// The share partitions that it coordinates, as far as they fit the snapshot's size limit.
+    pub partitions: Vec<SharePartitionSummary>,
+    /// The activity on the partitions that it leads.
+    pub totals: ShareTotals,
 }
 
 /// A local replica. Its offsets and size are valid only if its state is [`PartitionState::Open`].
@@ -149,6 +162,10 @@ impl Broker {
             is_disk_stalled: self.disk.is_stalled(),
             internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
             scrub: self.replicas.scrub_totals(),
+            shares: ShareStatus {
+                partitions: self.coordinators.shares.summaries(image, GROUP_BYTES_MAX),
+                totals: self.frontend.shares.totals(),
+            },
         })
     }
 }

@@ -44,7 +44,7 @@ pub use consumer::{
 };
 pub use extended_admin::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, ExtendedAdmin, GroupDescription,
-    GroupListing, MemberDescription, RawRequest, RawResponse,
+    GroupListing, MemberDescription, RawRequest, RawResponse, ShareOffset,
 };
 pub use group::{GroupConfig, GroupConsumer, GroupEvent};
 pub use offsets::{ListedOffset, OffsetSpec};

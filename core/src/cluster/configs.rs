@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::{
     config::{Layers, LogConfig},
-    controller::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+    controller::decide::is_internal_topic,
 };
 
 impl Cluster {
@@ -20,7 +20,7 @@ impl Cluster {
             .log_config(image.topic_configs(topic))
             .unwrap_or_else(|_| layers.log_defaults());
         // Retention must not delete coordinator state just because the topic was created with the default policy.
-        if matches!(topic, OFFSETS_TOPIC | TRANSACTIONS_TOPIC) && !config.cleanup_policy.compact {
+        if is_internal_topic(topic) && !config.cleanup_policy.compact {
             config.cleanup_policy.delete = false;
         }
         config

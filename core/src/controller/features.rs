@@ -17,6 +17,9 @@ pub(crate) const GROUP_VERSION: &str = "group.version";
 /// Kafka's feature whose level 2 makes clients use transactions v2 (KIP-890).
 pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 
+/// Kafka's feature whose level 1 enables share groups (KIP-932).
+pub(crate) const SHARE_VERSION: &str = "share.version";
+
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Feature {
@@ -29,7 +32,7 @@ pub(crate) struct Feature {
 }
 
 /// All supported features. The metadata version is first, since its record must precede those that depend on it.
-pub(crate) const FEATURES: [Feature; 4] = [
+pub(crate) const FEATURES: [Feature; 5] = [
     Feature {
         name: METADATA_VERSION,
         min: 1,
@@ -49,6 +52,13 @@ pub(crate) const FEATURES: [Feature; 4] = [
         min: 0,
         max: 1,
         needs_metadata_version: 2,
+        can_downgrade: true,
+    },
+    Feature {
+        name: SHARE_VERSION,
+        min: 0,
+        max: 1,
+        needs_metadata_version: 4,
         can_downgrade: true,
     },
     Feature {
@@ -120,6 +130,8 @@ pub(crate) enum Capability {
     RemovalOffset,
     /// Acknowledged records that are durable only in the journal.
     Journal,
+    /// Share groups, their configs and `__share_group_state`.
+    ShareGroups,
 }
 
 impl Capability {
@@ -138,6 +150,7 @@ impl Capability {
             Self::LogComparison => ("elections by log comparison", METADATA_VERSION, 4),
             Self::RemovalOffset => ("removal offsets", METADATA_VERSION, 4),
             Self::Journal => ("journaled appends", METADATA_VERSION, 4),
+            Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),
         }

@@ -10,7 +10,8 @@ use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
     messages::{
         AddPartitionsToTxnRequestData, ConsumerGroupDescribeRequestData, DeleteGroupsRequestData,
-        DescribeGroupsRequestData, DescribeTransactionsRequestData, OffsetFetchRequestData,
+        DescribeGroupsRequestData, DescribeShareGroupOffsetsRequestData,
+        DescribeTransactionsRequestData, OffsetFetchRequestData, ShareGroupDescribeRequestData,
     },
 };
 
@@ -53,10 +54,25 @@ pub(super) fn route_group(request: &mut RequestBody, version: i16, partitions: i
         RequestBody::LeaveGroup(request) => named(&request.group_id),
         RequestBody::OffsetDelete(request) => named(&request.group_id),
         RequestBody::ConsumerGroupHeartbeat(request) => any(&request.group_id),
+        RequestBody::ShareGroupHeartbeat(request) => any(&request.group_id),
+        RequestBody::AlterShareGroupOffsets(request) => named(&request.group_id),
+        RequestBody::DeleteShareGroupOffsets(request) => named(&request.group_id),
         RequestBody::OffsetCommit(request) => any(&request.group_id),
         RequestBody::OffsetFetch(request) if version < OFFSET_FETCH_GROUPS_SINCE => {
             any(&request.group_id)
         }
+        RequestBody::ListGroups(_) => Route::All,
+        RequestBody::TxnOffsetCommit(request) => named(&request.group_id),
+        // The frontend sends one marker for one partition.
+        RequestBody::WriteTxnMarkers(request) => {
+            Route::One(request.markers[0].topics[0].partition_indexes[0])
+        }
+        other => split_by_group(other, partitions),
+    }
+}
+
+fn split_by_group(request: &mut RequestBody, partitions: i32) -> Route {
+    match request {
         RequestBody::OffsetFetch(request) => {
             let groups = take(&mut request.groups);
             let empty =
@@ -87,11 +103,24 @@ pub(super) fn route_group(request: &mut RequestBody, version: i16, partitions: i
                 part,
             )
         }
-        RequestBody::ListGroups(_) => Route::All,
-        RequestBody::TxnOffsetCommit(request) => named(&request.group_id),
-        // The frontend sends one marker for one partition.
-        RequestBody::WriteTxnMarkers(request) => {
-            Route::One(request.markers[0].topics[0].partition_indexes[0])
+        RequestBody::ShareGroupDescribe(request) => {
+            let empty = ShareGroupDescribeRequestData::default()
+                .with_include_authorized_operations(request.include_authorized_operations);
+            let part = |ids| RequestBody::ShareGroupDescribe(empty.clone().with_group_ids(ids));
+            split(take(&mut request.group_ids), partitions, |id| id, part)
+        }
+        RequestBody::DescribeShareGroupOffsets(request) => {
+            let part = |groups| {
+                RequestBody::DescribeShareGroupOffsets(
+                    DescribeShareGroupOffsetsRequestData::default().with_groups(groups),
+                )
+            };
+            split(
+                take(&mut request.groups),
+                partitions,
+                |group| &group.group_id,
+                part,
+            )
         }
         other => unreachable!("{:?} is not a group API", other.api()),
     }
@@ -181,12 +210,17 @@ fn split<T>(
 pub(super) fn merge(whole: &mut ResponseBody, part: ResponseBody) {
     use ResponseBody::{
         AddPartitionsToTxn, ConsumerGroupDescribe, DeleteGroups, DescribeGroups,
-        DescribeTransactions, ListGroups, ListTransactions, OffsetFetch,
+        DescribeShareGroupOffsets, DescribeTransactions, ListGroups, ListTransactions, OffsetFetch,
+        ShareGroupDescribe,
     };
     match (whole, part) {
         (OffsetFetch(whole), OffsetFetch(part)) => whole.groups.extend(part.groups),
         (DescribeGroups(whole), DescribeGroups(part)) => whole.groups.extend(part.groups),
         (ConsumerGroupDescribe(whole), ConsumerGroupDescribe(part)) => {
+            whole.groups.extend(part.groups)
+        }
+        (ShareGroupDescribe(whole), ShareGroupDescribe(part)) => whole.groups.extend(part.groups),
+        (DescribeShareGroupOffsets(whole), DescribeShareGroupOffsets(part)) => {
             whole.groups.extend(part.groups)
         }
         (DeleteGroups(whole), DeleteGroups(part)) => whole.results.extend(part.results),
@@ -217,6 +251,13 @@ impl Order {
     /// Puts the groups of a merged response in request order.
     pub(super) fn restore(&self, response: &mut ResponseBody) {
         match response {
+            _ if self.0.is_empty() => {}
+            ResponseBody::ShareGroupDescribe(body) => {
+                self.sort(&mut body.groups, |group| &group.group_id)
+            }
+            ResponseBody::DescribeShareGroupOffsets(body) => {
+                self.sort(&mut body.groups, |group| &group.group_id)
+            }
             ResponseBody::OffsetFetch(body) => self.sort(&mut body.groups, |group| &group.group_id),
             ResponseBody::DescribeGroups(body) => {
                 self.sort(&mut body.groups, |group| &group.group_id)

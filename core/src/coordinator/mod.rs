@@ -9,9 +9,10 @@ mod partitioning;
 mod runtime;
 mod service;
 mod shard;
+mod share;
 mod txn;
 
-pub use self::group::GroupSummary;
+pub use self::{group::GroupSummary, share::SharePartitionSummary};
 pub(crate) use self::{
     group::{group_error, txn_commit_error},
     guard::VerificationGuard,
@@ -19,5 +20,6 @@ pub(crate) use self::{
     partitioning::partition_for,
     service::{CoordinatorRequest, GroupCoordinator},
     shard::{BrokerCall, CallId, CoordinatorKind},
+    share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };

@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     VerificationGuard,
-    fan_out::{self, Order, Route},
+    fan_out::{Order, Route},
     group::{GroupShard, GroupSummary},
     runtime::{Config, Request, Runtime},
     shard::{CoordinatorKind, ReplyToken, Shard},
@@ -192,7 +192,7 @@ impl<S: Shard> Coordinator<S> {
                 error_response::<S>(&part.request, pending.call.version, error)
             });
             if let Some(mut whole) = pending.response.take() {
-                fan_out::merge(&mut whole, response);
+                S::merge(&mut whole, response);
                 response = whole;
             }
             pending.missing -= 1;

@@ -11,7 +11,10 @@ use std::fmt::Debug;
 
 use bytes::Bytes;
 
-use super::{VerificationGuard, fan_out::Route};
+use super::{
+    VerificationGuard,
+    fan_out::{self, Route},
+};
 use crate::{
     acl::Subject,
     batch::{Batch, BatchBuilder, BuildError, Compression, Marker, NewRecord, ProducerState},
@@ -126,6 +129,7 @@ pub(crate) type CallId = (CoordinatorKind, u64);
 pub(crate) enum CoordinatorKind {
     Group,
     Transaction,
+    Share,
 }
 
 /// A record of a known type that cannot be decoded. The shard must not serve.
@@ -140,6 +144,11 @@ pub(crate) trait Shard {
 
     /// Finds the shards of a request, in a topic with so many partitions.
     fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route;
+
+    /// Adds one shard's response to those of the others.
+    fn merge(whole: &mut ResponseBody, part: ResponseBody) {
+        fan_out::merge(whole, part);
+    }
 
     /// Returns whether the API is rejected while the ISR is below `min.insync.replicas`.
     fn is_write(api: ApiKey) -> bool;

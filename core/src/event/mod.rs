@@ -98,7 +98,7 @@ pub enum Event {
         /// The cause and its remedy.
         reason: String,
     },
-    /// A client requested a transaction or share coordinator, which this release does not have. Emitted at most once a minute.
+    /// A client requested a kind of coordinator that the release does not have. This release has all, and never emits it.
     CoordinatorWanted {
         /// Where the client is.
         client: std::net::IpAddr,

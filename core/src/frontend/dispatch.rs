@@ -4,7 +4,7 @@ use super::{
     Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
     authentication, config_resources, delegation_tokens, delete_records, describe,
     describe_producers, fetch, find_coordinator, leader_epoch, list_offsets, log_dirs, markers,
-    metadata, produce, producer_ids, quorum, topic_partitions, verification,
+    metadata, produce, producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
     controller::{
@@ -95,6 +95,9 @@ impl Frontend {
             | RequestBody::ListGroups(_)
             | RequestBody::DescribeGroups(_)
             | RequestBody::ConsumerGroupDescribe(_)
+            | RequestBody::ShareGroupDescribe(_)
+            | RequestBody::DescribeShareGroupOffsets(_)
+            | RequestBody::DeleteShareGroupOffsets(_)
             | RequestBody::DeleteGroups(_) => {
                 self.coordinate(CoordinatorKind::Group, call, context, body, None)
             }
@@ -104,6 +107,24 @@ impl Frontend {
             | RequestBody::DescribeTransactions(_)
             | RequestBody::ListTransactions(_) => {
                 self.coordinate(CoordinatorKind::Transaction, call, context, body, None)
+            }
+            RequestBody::ShareGroupHeartbeat(_) | RequestBody::AlterShareGroupOffsets(_) => {
+                self.coordinators
+                    .create_share_topic(services, call, context);
+                self.coordinate(CoordinatorKind::Group, call, context, body, None)
+            }
+            RequestBody::InitializeShareGroupState(_)
+            | RequestBody::ReadShareGroupState(_)
+            | RequestBody::WriteShareGroupState(_)
+            | RequestBody::DeleteShareGroupState(_)
+            | RequestBody::ReadShareGroupStateSummary(_) => {
+                self.coordinate(CoordinatorKind::Share, call, context, body, None)
+            }
+            RequestBody::ShareFetch(request) => {
+                share::fetch(self, services, call, context, &request)
+            }
+            RequestBody::ShareAcknowledge(request) => {
+                share::acknowledge(self, services, call, context, &request)
             }
             RequestBody::TxnOffsetCommit(_) => {
                 verification::execute(self, services, call, context, body)

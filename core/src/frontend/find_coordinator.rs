@@ -11,7 +11,10 @@ use crate::{
     cluster::{Cluster, ReplyTo},
     controller::{
         AnyReply, Capability, ControllerReply, ControllerRequest,
-        decide::{MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, creatable},
+        decide::{
+            MESSAGES_PER_ANSWER_MAX, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
+            creatable, is_internal_topic,
+        },
     },
     coordinator::partition_for,
     event::Event,
@@ -87,6 +90,19 @@ impl CoordinatorLookups {
         }
     }
 
+    /// Creates the share coordinators' topic, if it is missing: brokers find those coordinators without FindCoordinator.
+    pub(super) fn create_share_topic(
+        &mut self,
+        services: &mut Services<'_>,
+        call: Call,
+        context: &RequestContext,
+    ) {
+        let image = services.cluster.image();
+        if image.topic(SHARE_STATE_TOPIC).is_none() && image.supports(Capability::ShareGroups) {
+            self.create_topic(services, call, context, SHARE_STATE_TOPIC);
+        }
+    }
+
     fn take_waiting(&mut self, is_ready: impl Fn(&str) -> bool) -> Vec<Lookup> {
         let ready = self
             .waiting
@@ -122,6 +138,7 @@ pub(super) fn execute(
     };
     let (topic, capability) = match request.key_type {
         TRANSACTION => (TRANSACTIONS_TOPIC, Capability::Transactions),
+        SHARE => (SHARE_STATE_TOPIC, Capability::ShareGroups),
         _ => (OFFSETS_TOPIC, Capability::Groups),
     };
     let lookup = Lookup {
@@ -131,22 +148,7 @@ pub(super) fn execute(
         keys,
     };
     match (request.key_type, call.version) {
-        (GROUP | TRANSACTION, _) => {}
-        (SHARE, SHARE_SINCE..) => {
-            frontend.coordinators.warn(
-                services,
-                Event::CoordinatorWanted {
-                    client: call.client,
-                },
-            );
-            let message = "Share groups are not supported.";
-            return lookup.reject(
-                frontend,
-                services,
-                ErrorCode::CoordinatorNotAvailable,
-                message,
-            );
-        }
+        (GROUP | TRANSACTION, _) | (SHARE, SHARE_SINCE..) => {}
         (other, _) => {
             let message = format!("Unknown coordinator key type {other}.");
             return lookup.reject(frontend, services, ErrorCode::InvalidRequest, &message);
@@ -185,17 +187,16 @@ pub(super) fn on_created(
     let AnyReply::Public(ControllerReply::CreateTopics(response)) = reply else {
         return;
     };
-    let Some(topic) = response
-        .topics
-        .first()
-        .filter(|_| matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC))
-    else {
+    let Some(topic) = response.topics.first().filter(|_| is_internal_topic(name)) else {
         return;
     };
     let advice = match ErrorCode::from_code(topic.error_code) {
         Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => return,
         Some(ErrorCode::InvalidReplicationFactor) if name == TRANSACTIONS_TOPIC => {
             " Start more brokers, or lower transaction.state.log.replication.factor."
+        }
+        Some(ErrorCode::InvalidReplicationFactor) if name == SHARE_STATE_TOPIC => {
+            " Start more brokers, or lower share.coordinator.state.topic.replication.factor."
         }
         Some(ErrorCode::InvalidReplicationFactor) => {
             " Start more brokers, or lower offsets.topic.replication.factor."

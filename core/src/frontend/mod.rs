@@ -55,6 +55,7 @@ mod quotas;
 mod reply;
 mod services;
 mod session_ids;
+mod share;
 mod topic_partitions;
 mod verification;
 
@@ -76,9 +77,8 @@ pub(crate) struct Frontend {
     connections: Connections,
     /// Evicted connections whose requests the coordinators may still hold.
     evicted: Vec<ConnectionId>,
-    runnable: VecDeque<ConnectionId>,
-    /// Connections of the quorum have a queue of their own: they are served before this broker serves anybody else.
-    runnable_quorum: VecDeque<ConnectionId>,
+    /// By [`Listener`]. Connections of the quorum are served before this broker serves anybody else.
+    runnable: [VecDeque<ConnectionId>; 2],
     /// The listeners, by position.
     listeners: Vec<boundary::Listener>,
     authenticator: Authenticator,
@@ -90,6 +90,7 @@ pub(crate) struct Frontend {
     produces: produce::PendingProduces,
     producer_ids: producer_ids::ProducerIds,
     fetches: fetch::ParkedFetches,
+    pub(crate) shares: share::ShareRequests,
     session_ids: SessionIds,
     /// The total and usable bytes of the log directory's volume, if the driver reports them.
     pub(crate) volume: Option<(u64, u64)>,
@@ -119,13 +120,13 @@ impl Frontend {
             anonymous: Arc::new(Principal::anonymous()),
             connections: Connections::within(memory),
             evicted: Vec::new(),
-            runnable: VecDeque::new(),
-            runnable_quorum: VecDeque::new(),
+            runnable: Default::default(),
             opening: OpeningRequests::default(),
             authorizer: Authorizer::of(fixed),
             buckets: quotas::Buckets::new(fixed),
             produces: produce::PendingProduces::default(),
             producer_ids: producer_ids::ProducerIds::default(),
+            shares: share::ShareRequests::new(fixed),
             fetches: fetch::ParkedFetches::new(fixed, session_slots, memory.reads()),
             session_ids,
             volume: None,
@@ -173,15 +174,13 @@ impl Frontend {
     }
 
     fn make_runnable(&mut self, connection: ConnectionId) {
-        match self.kind(connection) {
-            Listener::Broker => self.runnable.push_back(connection),
-            Listener::Controller => self.runnable_quorum.push_back(connection),
-        }
+        self.runnable[self.kind(connection) as usize].push_back(connection);
     }
 
     pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.produces.prevalidations.on_closed(connection);
         self.fetches.on_closed(connection);
+        self.shares.on_closed(connection);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
@@ -197,19 +196,12 @@ impl Frontend {
 
     /// Starts every request that may start now on connections of one kind.
     pub(crate) fn run(&mut self, services: &mut Services<'_>, kind: Listener) {
-        while let Some(connection) = self.queue(kind).pop_front() {
+        while let Some(connection) = self.runnable[kind as usize].pop_front() {
             while let Some((token, frame)) = self.connections.start_next(connection) {
                 self.produces.prevalidations.on_start(connection, &frame);
                 self.start(services, token, &frame);
                 self.produces.prevalidations.take();
             }
-        }
-    }
-
-    const fn queue(&mut self, kind: Listener) -> &mut VecDeque<ConnectionId> {
-        match kind {
-            Listener::Broker => &mut self.runnable,
-            Listener::Controller => &mut self.runnable_quorum,
         }
     }
 
@@ -261,6 +253,12 @@ impl Frontend {
             Completed::Append(token, result) => {
                 produce::on_acknowledged(self, services, token, result);
             }
+            Completed::Read(id, result) if share::owns(id) => {
+                self.shares.on_read(services, id, result)
+            }
+            Completed::Lookup(id, result) if share::owns(id) => {
+                self.shares.on_found(services, id, result)
+            }
             Completed::Read(id, result) => fetch::on_read(self, services, id, result),
             Completed::Lookup(id, result) => list_offsets::on_found(self, services, id, result),
         }
@@ -273,6 +271,7 @@ impl Frontend {
         slot: SlotId,
         change: PartitionChange,
     ) {
+        self.shares.on_partition_change(slot);
         match change {
             PartitionChange::Opened => self.on_opened(services, slot),
             PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
@@ -325,6 +324,7 @@ impl Frontend {
         authentication::on_timeout(self, services);
         list_offsets::on_timeout(self, services);
         fetch::on_timeout(self, services);
+        self.shares.on_timeout(services.now.instant);
         delete_records::on_timeout(self, services);
         find_coordinator::resume(self, services);
     }
@@ -337,6 +337,7 @@ impl Frontend {
             self.authenticator.deadline(),
             self.lookups.deadline(),
             self.fetches.deadline(),
+            self.shares.deadline(),
             self.deletes.deadline(),
             self.coordinators.deadline(),
         ];
@@ -346,6 +347,7 @@ impl Frontend {
     /// Answers every long poll now: the broker stops.
     pub(crate) fn release(&mut self, services: &mut Services<'_>) {
         fetch::release_all(self, services);
+        self.shares.release();
         find_coordinator::release_all(self, services);
     }
 
@@ -369,10 +371,7 @@ impl Frontend {
 
     /// Returns whether any connection of a kind may have a request to start.
     pub(crate) fn is_runnable(&self, kind: Listener) -> bool {
-        match kind {
-            Listener::Broker => !self.runnable.is_empty(),
-            Listener::Controller => !self.runnable_quorum.is_empty(),
-        }
+        !self.runnable[kind as usize].is_empty()
     }
 
     /// Takes the oldest request of a peer in the quorum that the quorum's log has not been asked yet.
@@ -477,6 +476,7 @@ impl Frontend {
         self.produces.prevalidations.on_closed(connection);
         self.opening.on_closed(connection);
         self.fetches.on_closed(connection);
+        self.shares.on_closed(connection);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);

@@ -118,6 +118,17 @@ fn named_slots(
                 }
             }
         }
+        RequestBody::ShareFetch(request) => {
+            for topic in &request.topics {
+                for partition in &topic.partitions {
+                    visit(
+                        services,
+                        &TopicRef::Id(topic.topic_id.into()),
+                        partition.partition_index,
+                    );
+                }
+            }
+        }
         RequestBody::DescribeLogDirs(request) => {
             for slot in super::log_dirs::slots(services.partitions, request) {
                 found(services, slot);
@@ -230,6 +241,17 @@ fn named_slots(
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::AlterClientQuotas(_)
         | RequestBody::AssignReplicasToDirs(_)
+        | RequestBody::InitializeShareGroupState(_)
+        | RequestBody::ReadShareGroupState(_)
+        | RequestBody::WriteShareGroupState(_)
+        | RequestBody::DeleteShareGroupState(_)
+        | RequestBody::ReadShareGroupStateSummary(_)
+        | RequestBody::ShareGroupDescribe(_)
+        | RequestBody::DescribeShareGroupOffsets(_)
+        | RequestBody::AlterShareGroupOffsets(_)
+        | RequestBody::DeleteShareGroupOffsets(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ShareAcknowledge(_)
         | RequestBody::Vote(_) => {}
     }
 }

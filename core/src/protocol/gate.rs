@@ -7,9 +7,10 @@ use kacrab_protocol::KafkaUuid;
 
 use super::messages::{
     ApiVersionsResponseData, DescribeClusterResponseData, DescribeGroupsResponseData,
-    DescribeQuorumResponseData, ElectLeadersResponseData, FindCoordinatorResponseData,
-    JoinGroupResponseData, LeaveGroupResponseData, ListOffsetsResponseData, MetadataResponseData,
-    OffsetFetchResponseData,
+    DescribeQuorumResponseData, DescribeShareGroupOffsetsResponseData, ElectLeadersResponseData,
+    FindCoordinatorResponseData, JoinGroupResponseData, LeaveGroupResponseData,
+    ListOffsetsResponseData, MetadataResponseData, OffsetFetchResponseData,
+    ReadShareGroupStateSummaryResponseData, ShareAcknowledgeResponseData,
     offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
 };
 
@@ -154,5 +155,36 @@ pub(super) fn describe_groups(response: &mut DescribeGroupsResponseData, version
         if version < 6 {
             group.error_message = None;
         }
+    }
+}
+
+pub(super) const fn share_acknowledge(response: &mut ShareAcknowledgeResponseData, version: i16) {
+    if version < 2 {
+        response.acquisition_lock_timeout_ms = 0;
+    }
+}
+
+pub(super) fn share_state_summary(
+    response: &mut ReadShareGroupStateSummaryResponseData,
+    version: i16,
+) {
+    if version < 1 {
+        let partitions = response
+            .results
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions);
+        partitions.for_each(|partition| partition.delivery_complete_count = -1);
+    }
+}
+
+pub(super) fn share_offsets(response: &mut DescribeShareGroupOffsetsResponseData, version: i16) {
+    if version < 1 {
+        let topics = response
+            .groups
+            .iter_mut()
+            .flat_map(|group| &mut group.topics);
+        topics
+            .flat_map(|topic| &mut topic.partitions)
+            .for_each(|partition| partition.lag = -1);
     }
 }

@@ -36,6 +36,7 @@ mod frame;
 mod gate;
 mod header;
 pub mod health;
+pub(crate) mod leader_epochs;
 pub mod messages;
 mod produce_request;
 mod produce_response;

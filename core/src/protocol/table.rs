@@ -359,6 +359,26 @@ table! {
         describe_topic_partitions_request::DescribeTopicPartitionsRequestData =>
         describe_topic_partitions_response::DescribeTopicPartitionsResponseData,
         schema admin::DESCRIBE_TOPIC_PARTITIONS;
+    /// Joins, stays in or leaves a share group (KIP-932).
+    ShareGroupHeartbeat = 76 [1..=1, flexible from 0, Broker]
+        share_group_heartbeat_request::ShareGroupHeartbeatRequestData =>
+        share_group_heartbeat_response::ShareGroupHeartbeatResponseData,
+        schema share::HEARTBEAT;
+    /// Describes share groups.
+    ShareGroupDescribe = 77 [1..=1, flexible from 0, Broker]
+        share_group_describe_request::ShareGroupDescribeRequestData =>
+        share_group_describe_response::ShareGroupDescribeResponseData,
+        schema share::DESCRIBE;
+    /// Acquires records for a member of a share group, and acknowledges earlier ones.
+    ShareFetch = 78 [1..=2, flexible from 0, Broker]
+        share_fetch_request::ShareFetchRequestData =>
+        share_fetch_response::ShareFetchResponseData,
+        schema share::FETCH;
+    /// Acknowledges acquired records.
+    ShareAcknowledge = 79 [1..=2, flexible from 0, Broker]
+        share_acknowledge_request::ShareAcknowledgeRequestData =>
+        share_acknowledge_response::ShareAcknowledgeResponseData,
+        schema share::ACKNOWLEDGE, gate share_acknowledge;
     /// Adds a voter to the quorum.
     AddRaftVoter = 80 [0..=1, flexible from 0, Both]
         add_raft_voter_request::AddRaftVoterRequestData =>
@@ -374,4 +394,44 @@ table! {
         update_raft_voter_request::UpdateRaftVoterRequestData =>
         update_raft_voter_response::UpdateRaftVoterResponseData,
         schema membership::UPDATE_RAFT_VOTER;
+    /// Creates the state of share partitions.
+    InitializeShareGroupState = 83 [0..=0, flexible from 0, Broker]
+        initialize_share_group_state_request::InitializeShareGroupStateRequestData =>
+        initialize_share_group_state_response::InitializeShareGroupStateResponseData,
+        schema share::INITIALIZE_STATE;
+    /// Reads the state of share partitions, for their leader.
+    ReadShareGroupState = 84 [0..=0, flexible from 0, Broker]
+        read_share_group_state_request::ReadShareGroupStateRequestData =>
+        read_share_group_state_response::ReadShareGroupStateResponseData,
+        schema share::READ_STATE;
+    /// Updates the state of share partitions.
+    WriteShareGroupState = 85 [0..=1, flexible from 0, Broker]
+        write_share_group_state_request::WriteShareGroupStateRequestData =>
+        write_share_group_state_response::WriteShareGroupStateResponseData,
+        schema share::WRITE_STATE;
+    /// Deletes the state of share partitions.
+    DeleteShareGroupState = 86 [0..=0, flexible from 0, Broker]
+        delete_share_group_state_request::DeleteShareGroupStateRequestData =>
+        delete_share_group_state_response::DeleteShareGroupStateResponseData,
+        schema share::DELETE_STATE;
+    /// Reads the start offsets of share partitions.
+    ReadShareGroupStateSummary = 87 [0..=1, flexible from 0, Broker]
+        read_share_group_state_summary_request::ReadShareGroupStateSummaryRequestData =>
+        read_share_group_state_summary_response::ReadShareGroupStateSummaryResponseData,
+        schema share::READ_STATE_SUMMARY, gate share_state_summary;
+    /// Reads the start offsets and lag of share groups.
+    DescribeShareGroupOffsets = 90 [0..=1, flexible from 0, Broker]
+        describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestData =>
+        describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseData,
+        schema share::DESCRIBE_OFFSETS, gate share_offsets;
+    /// Sets the start offsets of an empty share group.
+    AlterShareGroupOffsets = 91 [0..=0, flexible from 0, Broker]
+        alter_share_group_offsets_request::AlterShareGroupOffsetsRequestData =>
+        alter_share_group_offsets_response::AlterShareGroupOffsetsResponseData,
+        schema share::ALTER_OFFSETS;
+    /// Deletes an empty share group's state for some topics.
+    DeleteShareGroupOffsets = 92 [0..=0, flexible from 0, Broker]
+        delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestData =>
+        delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseData,
+        schema share::DELETE_OFFSETS;
 }

@@ -59,6 +59,7 @@ pub(crate) enum Origin {
     Client = 0,
     GroupCoordinator = 1,
     TransactionCoordinator = 2,
+    ShareCoordinator = 3,
 }
 
 impl Origin {
@@ -79,6 +80,7 @@ impl Origin {
             0 => Self::Client,
             1 => Self::GroupCoordinator,
             2 => Self::TransactionCoordinator,
+            3 => Self::ShareCoordinator,
             tag => unreachable!("no caller has tag {tag}"),
         };
         (origin, id & !Self::MASK)

@@ -50,12 +50,28 @@ pub(super) struct ExtendedSession<'a> {
 
 impl<'a> ExtendedSession<'a> {
     pub(super) fn new(bootstrap: &'a Bootstrap) -> Result<Self, CommandError> {
-        let admin = ExtendedAdmin::new(bootstrap.client("admin")?, bootstrap.patience_ms());
-        Ok(Self {
+        Ok(Self::with(
             bootstrap,
-            driver: bootstrap.driver(admin, ClientConfig::CONTROL_BYTES_MAX),
+            bootstrap.client("admin")?,
+            ClientConfig::CONTROL_BYTES_MAX,
+        ))
+    }
+
+    /// For requests whose responses carry records.
+    pub(super) fn for_records(bootstrap: &'a Bootstrap, client: ClientConfig) -> Self {
+        let frame_bytes_max = client.response_bytes_max;
+        Self::with(bootstrap, client, frame_bytes_max)
+    }
+
+    fn with(bootstrap: &'a Bootstrap, client: ClientConfig, frame_bytes_max: usize) -> Self {
+        Self {
+            bootstrap,
+            driver: bootstrap.driver(
+                ExtendedAdmin::new(client, bootstrap.patience_ms()),
+                frame_bytes_max,
+            ),
             troubles: Troubles::default(),
-        })
+        }
     }
 
     /// Sends a request to a broker, or to any, and fails with the error that `error` finds in the response.
@@ -66,7 +82,9 @@ impl<'a> ExtendedSession<'a> {
         error: impl Fn(&R::Response) -> Result<(), ApiError>,
     ) -> Result<R::Response, CommandError> {
         let name = R::API.spec().name;
-        let is_write = !name.starts_with("Describe") && !name.starts_with("List");
+        let is_write = !["Describe", "List", "Find", "Share"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix));
         let (request, start) = (RawRequest::new(broker, request), Instant::now());
         loop {
             let AdminResponse::Raw(response) = self
@@ -95,6 +113,7 @@ impl<'a> ExtendedSession<'a> {
             request,
             AdminRequest::DeleteGroup { .. }
                 | AdminRequest::CommitOffsets { .. }
+                | AdminRequest::AlterShareOffsets { .. }
                 | AdminRequest::Balance(_)
                 | AdminRequest::UpdateFeatures {
                     validate_only: false,

@@ -42,8 +42,10 @@ pub use listeners::{BindError, ListenerConfig};
 use quorum::Roles;
 
 /// The settings whose defaults need several brokers.
-const INTERNAL_TOPIC_REPLICAS: [&str; 3] = [
+const INTERNAL_TOPIC_REPLICAS: [&str; 5] = [
     "offsets.topic.replication.factor",
+    "share.coordinator.state.topic.replication.factor",
+    "share.coordinator.state.topic.min.isr",
     "transaction.state.log.replication.factor",
     "transaction.state.log.min.isr",
 ];

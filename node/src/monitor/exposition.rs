@@ -9,7 +9,7 @@ use prometheus_client::{
     registry::Registry,
 };
 use seedlog_core::{
-    broker::{ReplicaStatus, Status},
+    broker::{ReplicaStatus, ShareStatus, ShareTotals, Status},
     ids::TopicPartition,
     replication::PartitionState,
 };
@@ -50,7 +50,8 @@ impl Collector for Scrape {
         out.quorum(status)?;
         out.replicas(status)?;
         out.scrub(status)?;
-        out.groups(status, &self.lags)
+        out.groups(status, &self.lags)?;
+        out.shares(&status.shares, &self.lags)
     }
 }
 
@@ -291,6 +292,51 @@ impl Writer<'_> {
             "groups_omitted",
             "Groups that exceed the size limit of a scrape",
             status.groups_omitted,
+        )
+    }
+
+    fn shares(&mut self, shares: &ShareStatus, lags: &Lags) -> fmt::Result {
+        let partitions = || {
+            shares
+                .partitions
+                .iter()
+                .map(|it| (([("group", &*it.group)], labels(&it.partition)), it))
+        };
+        let starts = partitions().map(|(labels, it)| (labels, it.start_offset));
+        self.gauges(
+            "share_group_start_offset",
+            "The offset below which all records are complete",
+            starts,
+        )?;
+        let known = partitions().filter_map(|(labels, it)| {
+            Some((
+                labels,
+                lags.lag(&it.partition, it.start_offset.saturating_add(it.complete))?,
+            ))
+        });
+        self.gauges(
+            "share_group_lag",
+            "The offsets below the high watermark that are not complete",
+            known,
+        )?;
+        self.gauge(
+            "share_sessions",
+            "Open share sessions",
+            shares.totals.sessions,
+        )?;
+        self.gauge(
+            "share_locked_records",
+            "Records that members of share groups hold",
+            shares.totals.locked,
+        )?;
+        let totals = ShareTotals::ACKNOWLEDGE_TYPES
+            .into_iter()
+            .zip(shares.totals.acknowledged);
+        let totals = totals.map(|(kind, total)| ([("type", kind)], ConstCounter::new(total)));
+        self.family(
+            "share_acknowledged_records",
+            "Offsets that members of share groups have acknowledged",
+            totals,
         )
     }
 

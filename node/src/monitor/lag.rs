@@ -23,6 +23,18 @@ const REMOTE_GROUPS_MAX: usize = 200;
 pub(super) struct Group {
     pub(super) state: String,
     pub(super) offsets: Vec<(TopicPartition, Offset)>,
+    /// The lag that a share group's coordinator has reported.
+    pub(super) share_lags: BTreeMap<TopicPartition, i64>,
+}
+
+impl Group {
+    const fn new(state: String, offsets: Vec<(TopicPartition, Offset)>) -> Self {
+        Self {
+            state,
+            offsets,
+            share_lags: BTreeMap::new(),
+        }
+    }
 }
 
 /// Groups, and the high watermarks of their partitions as far as they are known.
@@ -37,10 +49,15 @@ pub(super) struct Lags {
 impl Lags {
     /// Starts with the groups that this node coordinates and the replicas that it has in sync.
     pub(super) fn local(status: &Status) -> Self {
-        let groups = status.groups.iter().map(|group| {
-            let (state, offsets) = (group.state.to_owned(), group.offsets.clone());
-            (Arc::clone(&group.id), Group { state, offsets })
-        });
+        // The offsets of a share group are spread over the share coordinators.
+        let groups = status
+            .groups
+            .iter()
+            .filter(|group| !group.is_share)
+            .map(|group| {
+                let (state, offsets) = (group.state.to_owned(), group.offsets.clone());
+                (Arc::clone(&group.id), Group::new(state, offsets))
+            });
         let replicas = status
             .replicas
             .iter()
@@ -48,6 +65,7 @@ impl Lags {
         Self {
             groups: groups.collect(),
             is_complete: status.groups_omitted == 0
+                && status.groups.iter().all(|group| !group.is_share)
                 && status
                     .brokers
                     .iter()
@@ -87,7 +105,12 @@ impl Lags {
         let mut calls = BTreeMap::new();
         for (id, listing) in listed.into_iter().take(REMOTE_GROUPS_MAX) {
             let (admin, now) = driver.machine_now();
-            let call = admin.call(now, AdminRequest::FetchOffsets { group: id.clone() });
+            let group = id.clone();
+            let request = match listing.group_type.as_str() {
+                "share" => AdminRequest::FetchShareOffsets { group },
+                _ => AdminRequest::FetchOffsets { group },
+            };
+            let call = admin.call(now, request);
             calls.insert(call, (id, listing.state));
         }
         while !calls.is_empty() {
@@ -95,12 +118,27 @@ impl Lags {
             let (id, state) = calls
                 .remove(&completion.id)
                 .expect("one completion per call");
-            if let Ok(AdminResponse::Offsets(offsets)) = completion.result {
-                let offsets = offsets.into_iter().collect();
-                self.groups.insert(id.into(), Group { state, offsets });
-            } else {
-                self.is_complete = false;
-            }
+            let group = match completion.result {
+                Ok(AdminResponse::Offsets(offsets)) => {
+                    Group::new(state, offsets.into_iter().collect())
+                }
+                Ok(AdminResponse::ShareOffsets(offsets)) => Group {
+                    state: format!("{state} (share)"),
+                    share_lags: offsets
+                        .iter()
+                        .filter_map(|(partition, it)| Some((partition.clone(), it.lag?)))
+                        .collect(),
+                    offsets: offsets
+                        .into_iter()
+                        .map(|(partition, it)| (partition, it.start_offset))
+                        .collect(),
+                },
+                _ => {
+                    self.is_complete = false;
+                    continue;
+                }
+            };
+            self.groups.insert(id.into(), group);
         }
     }
 
@@ -111,7 +149,12 @@ impl Lags {
         security: &ClientSecurity,
     ) {
         let mut by_leader: BTreeMap<NodeId, BTreeMap<TopicPartition, OffsetSpec>> = BTreeMap::new();
-        for (partition, _) in self.groups.values().flat_map(|group| &group.offsets) {
+        let committed = self
+            .groups
+            .values()
+            .flat_map(|group| &group.offsets)
+            .map(|(partition, _)| partition);
+        for partition in committed.chain(status.shares.partitions.iter().map(|it| &it.partition)) {
             if !self.high_watermarks.contains_key(partition)
                 && let Some(leader) = leader(status, partition)
             {

@@ -156,9 +156,12 @@ impl Page {
                 rows.push((Some(0), id, group, &[][..]));
             }
             for offsets in group.offsets.chunk_by(|a, b| a.0.topic == b.0.topic) {
-                let lags = offsets
-                    .iter()
-                    .map(|(partition, offset)| self.lags.lag(partition, *offset).map(i128::from));
+                let lags = offsets.iter().map(|(partition, offset)| {
+                    let reported = group.share_lags.get(partition).copied();
+                    reported
+                        .or_else(|| self.lags.lag(partition, *offset))
+                        .map(i128::from)
+                });
                 rows.push((lags.sum(), id, group, offsets));
             }
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerEvent, Position,
+    ConsumeFault, ConsumedBatch, ConsumedRecord, Consumer, ConsumerConfig, ConsumerEvent, Position,
     isolation::AbortedFilter,
 };
 use crate::{
@@ -126,7 +126,9 @@ impl Consumer {
         if is_aborted || next <= position || header.attributes().is_control() {
             return Ok(Step::Skipped(next.max(position), size));
         }
-        let records = self.records(&fetched.bytes, &batch, position)?;
+        let records = decode_records(&self.config, &fetched.bytes, &batch, |offset| {
+            offset >= position
+        })?;
         if records.is_empty() {
             return Ok(Step::Skipped(next, size));
         }
@@ -140,24 +142,25 @@ impl Consumer {
         };
         Ok(Step::Records(batch, size))
     }
+}
 
-    fn records(
-        &self,
-        whole: &Bytes,
-        batch: &BatchView<'_>,
-        position: Offset,
-    ) -> Result<Vec<ConsumedRecord>, ConsumeFault> {
-        let unpacked = Records::open(batch.bytes(), self.config.unpacked_bytes_max)
-            .map_err(ConsumeFault::Unreadable)?;
-        let mut records = Vec::new();
-        for record in &unpacked {
-            let record = record.map_err(ConsumeFault::Malformed)?;
-            if record.offset >= position {
-                records.push(owned(whole, &record));
-            }
+/// Returns the wanted records of a batch that lies in `whole`.
+pub(super) fn decode_records(
+    config: &ConsumerConfig,
+    whole: &Bytes,
+    batch: &BatchView<'_>,
+    is_wanted: impl Fn(Offset) -> bool,
+) -> Result<Vec<ConsumedRecord>, ConsumeFault> {
+    let decompressed = Records::open(batch.bytes(), config.unpacked_bytes_max)
+        .map_err(ConsumeFault::Unreadable)?;
+    let mut records = Vec::new();
+    for record in &decompressed {
+        let record = record.map_err(ConsumeFault::Malformed)?;
+        if is_wanted(record.offset) {
+            records.push(owned(whole, &record));
         }
-        Ok(records)
     }
+    Ok(records)
 }
 
 /// Makes a record of its own: slices of the answer, or one copy if it was unpacked elsewhere.

@@ -17,6 +17,7 @@
 //! A topic is known by its id: when it is deleted, its partitions are stopped, and one that is
 //! created anew under its name is not read at the old positions.
 
+mod acquired;
 mod assigned;
 mod config;
 mod drain;

@@ -40,6 +40,23 @@ pub enum AdminRequest {
         /// The group id.
         group: String,
     },
+    /// Describes a share group. Fails with GROUP_ID_NOT_FOUND if there is none.
+    DescribeShareGroup {
+        /// The group id.
+        group: String,
+    },
+    /// Fetches all start offsets of a share group.
+    FetchShareOffsets {
+        /// The group id.
+        group: String,
+    },
+    /// Sets start offsets of a share group that has no members.
+    AlterShareOffsets {
+        /// The group id.
+        group: String,
+        /// The new start offsets.
+        offsets: BTreeMap<TopicPartition, Offset>,
+    },
     /// Sends a command to the controller's balancer.
     Balance(BalanceCommand),
     /// Fetches the feature levels from every live broker.
@@ -61,12 +78,14 @@ pub enum AdminRequest {
 pub enum AdminResponse {
     /// For `ListGroups`, by group id.
     Groups(BTreeMap<String, GroupListing>),
-    /// For `DescribeGroup`.
+    /// For `DescribeGroup` and `DescribeShareGroup`.
     Group(GroupDescription),
     /// For `FetchOffsets`.
     Offsets(BTreeMap<TopicPartition, Offset>),
-    /// For `CommitOffsets`: the error code of each partition.
+    /// For `CommitOffsets` and `AlterShareOffsets`: the error code of each partition.
     Committed(BTreeMap<TopicPartition, ErrorCode>),
+    /// For `FetchShareOffsets`.
+    ShareOffsets(BTreeMap<TopicPartition, ShareOffset>),
     /// For `Balance`.
     Balance(BalanceReport),
     /// For `DescribeFeatures`.
@@ -81,7 +100,7 @@ pub enum AdminResponse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupListing {
-    /// `classic`, or `consumer` for a KIP-848 group.
+    /// `classic`, `consumer` for a KIP-848 group, or `share`.
     pub group_type: String,
     /// The embedded protocol, such as `consumer` or `connect`; empty if the group only stores offsets.
     pub protocol_type: String,
@@ -93,7 +112,7 @@ pub struct GroupListing {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// `classic`, or `consumer` for a KIP-848 group.
+    /// `classic`, `consumer` for a KIP-848 group, or `share`.
     pub group_type: String,
     /// The state, such as `Stable` or `Empty`.
     pub state: String,
@@ -119,6 +138,16 @@ pub struct MemberDescription {
     pub host: String,
     /// The assigned partitions; empty unless the group uses the consumer protocol.
     pub partitions: BTreeSet<TopicPartition>,
+}
+
+/// The position of a share group on a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareOffset {
+    /// All records below this offset are complete.
+    pub start_offset: Offset,
+    /// The offsets from there on that are not complete; `None` if the partition's leader did not respond.
+    pub lag: Option<i64>,
 }
 
 /// The feature levels that one broker reports.

@@ -1,8 +1,10 @@
 //! The wire messages of each [`AdminRequest`].
 
+use std::collections::BTreeMap;
+
 use super::{
     AdminRequest, AdminResponse, BrokerFeatures, Call, GroupDescription, GroupListing,
-    MemberDescription, RawRequest, RawResponse, Step, Tag,
+    MemberDescription, RawRequest, RawResponse, Step, Tag, share,
 };
 use crate::{
     client::{
@@ -16,11 +18,12 @@ use crate::{
         balancing::BalanceReport,
         consumer,
         messages::{
-            AlterPartitionReassignmentsRequestData, ApiVersionsRequestData,
-            ApiVersionsResponseData, ConsumerGroupDescribeRequestData,
+            AlterPartitionReassignmentsRequestData, AlterShareGroupOffsetsRequestData,
+            ApiVersionsRequestData, ApiVersionsResponseData, ConsumerGroupDescribeRequestData,
             ConsumerGroupDescribeResponseData, DeleteGroupsRequestData, DescribeGroupsRequestData,
-            DescribeGroupsResponseData, ListGroupsRequestData, ListGroupsResponseData,
-            OffsetCommitRequestData, OffsetFetchRequestData, UpdateFeaturesRequestData,
+            DescribeGroupsResponseData, DescribeShareGroupOffsetsRequestData,
+            ListGroupsRequestData, ListGroupsResponseData, OffsetCommitRequestData,
+            OffsetFetchRequestData, ShareGroupDescribeRequestData, UpdateFeaturesRequestData,
             update_features_request::FeatureUpdateKey,
         },
     },
@@ -58,6 +61,15 @@ impl Call {
             AdminRequest::DeleteGroup { group } => network.request(now, peer, tag, |_| {
                 DeleteGroupsRequestData::default().with_groups_names(vec![wire(group)])
             }),
+            AdminRequest::DescribeShareGroup { group } => network.request(now, peer, tag, |_| {
+                ShareGroupDescribeRequestData::default().with_group_ids(vec![wire(group)])
+            }),
+            AdminRequest::FetchShareOffsets { group } => {
+                network.request(now, peer, tag, |_| share::offsets_request(group))
+            }
+            AdminRequest::AlterShareOffsets { group, offsets } => {
+                network.request(now, peer, tag, |_| share::alter_request(group, offsets))
+            }
             AdminRequest::Balance(command) => {
                 network.request(now, peer, tag, |_| command.to_request())
             }
@@ -78,17 +90,8 @@ impl Call {
                 levels,
                 validate_only,
             } => {
-                let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
-                    feature: wire(name),
-                    max_version_level: *level,
-                    ..Default::default()
-                });
-                let request = UpdateFeaturesRequestData {
-                    timeout_ms: wire_millis(network.config.request_timeout_ms),
-                    feature_updates: updates.collect(),
-                    validate_only: *validate_only,
-                    ..Default::default()
-                };
+                let request = update_request(levels, network.config.request_timeout_ms)
+                    .with_validate_only(*validate_only);
                 network.request(now, peer, tag, |_| request)
             }
         }
@@ -142,33 +145,62 @@ impl Call {
                 let response = network.read::<OffsetCommitRequestData>(now, response)?;
                 AdminResponse::Committed(group_requests::commit_results(offsets, &response)?)
             }
-            AdminRequest::DeleteGroup { .. } => {
-                let response = network.read::<DeleteGroupsRequestData>(now, response)?;
-                check(
-                    response
-                        .results
-                        .first()
-                        .ok_or(ErrorCode::UnknownServerError)?
-                        .error_code,
-                    None,
-                )?;
-                AdminResponse::Done
+            AdminRequest::DeleteGroup { .. } => deleted(now, network, response)?,
+            AdminRequest::DescribeShareGroup { .. } => share::group(
+                broker,
+                &network.read::<ShareGroupDescribeRequestData>(now, response)?,
+            )?,
+            AdminRequest::FetchShareOffsets { .. } => share::offsets(
+                &network.read::<DescribeShareGroupOffsetsRequestData>(now, response)?,
+            )?,
+            AdminRequest::AlterShareOffsets { .. } => {
+                share::altered(&network.read::<AlterShareGroupOffsetsRequestData>(now, response)?)?
             }
             AdminRequest::Balance(_) => balance(now, network, response)?,
             AdminRequest::DescribeFeatures => features(
                 broker,
                 &network.read::<ApiVersionsRequestData>(now, response)?,
             )?,
-            AdminRequest::UpdateFeatures { .. } => {
-                let response = network.read::<UpdateFeaturesRequestData>(now, response)?;
-                check(response.error_code, response.error_message.as_ref())?;
-                for result in &response.results {
-                    check(result.error_code, result.error_message.as_ref())?;
-                }
-                AdminResponse::Done
-            }
+            AdminRequest::UpdateFeatures { .. } => updated(now, network, response)?,
         }))
     }
+}
+
+fn update_request(levels: &BTreeMap<String, i16>, timeout_ms: u64) -> UpdateFeaturesRequestData {
+    let updates = levels.iter().map(|(name, level)| FeatureUpdateKey {
+        feature: wire(name),
+        max_version_level: *level,
+        ..Default::default()
+    });
+    UpdateFeaturesRequestData::default()
+        .with_timeout_ms(wire_millis(timeout_ms))
+        .with_feature_updates(updates.collect())
+}
+
+fn updated(
+    now: Instant,
+    network: &mut Network<Tag>,
+    response: Option<&Response>,
+) -> Result<AdminResponse, ApiError> {
+    let response = network.read::<UpdateFeaturesRequestData>(now, response)?;
+    check(response.error_code, response.error_message.as_ref())?;
+    for result in &response.results {
+        check(result.error_code, result.error_message.as_ref())?;
+    }
+    Ok(AdminResponse::Done)
+}
+
+fn deleted(
+    now: Instant,
+    network: &mut Network<Tag>,
+    response: Option<&Response>,
+) -> Result<AdminResponse, ApiError> {
+    let response = network.read::<DeleteGroupsRequestData>(now, response)?;
+    let result = response
+        .results
+        .first()
+        .ok_or(ErrorCode::UnknownServerError)?;
+    check(result.error_code, None).map(|()| AdminResponse::Done)
 }
 
 fn balance(

@@ -3,12 +3,13 @@
 mod api;
 mod messages;
 mod raw;
+mod share;
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub use self::api::{
     AdminCompletion, AdminRequest, AdminResponse, BrokerFeatures, GroupDescription, GroupListing,
-    MemberDescription,
+    MemberDescription, ShareOffset,
 };
 pub use self::raw::{RawRequest, RawResponse};
 use super::{
@@ -209,6 +210,9 @@ impl Call {
             AdminRequest::DescribeGroup { group }
             | AdminRequest::FetchOffsets { group }
             | AdminRequest::CommitOffsets { group, .. }
+            | AdminRequest::DescribeShareGroup { group }
+            | AdminRequest::FetchShareOffsets { group }
+            | AdminRequest::AlterShareOffsets { group, .. }
             | AdminRequest::DeleteGroup { group } => {
                 if let Some(peer) = self.lookup.next(now, network) {
                     group_requests::find_coordinator(

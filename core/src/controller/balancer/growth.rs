@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::{
     config::Layers,
     controller::{
-        decide::{INTERNAL_TOPICS, TRANSACTIONS_TOPIC, creatable},
+        decide::{INTERNAL_TOPICS, creatable, min_isr_setting},
         image::{MetadataImage, PartitionImage, ResourceKind, TopicImage},
         records::{ConfigV1, Record},
     },
@@ -65,17 +65,25 @@ pub(crate) fn internal_partitions_to_grow(image: &MetadataImage, layers: &Layers
     count_short(image, layers, brokers.count())
 }
 
-/// Applies `transaction.state.log.min.isr` if `completions` end the growth of the transaction log. A lower value that an
-/// operator sets later stays.
+/// Applies the configured min ISR to each internal topic whose growth `completions` end. A lower value that an operator sets
+/// later stays.
 pub(super) fn raise_min_isr(
     image: &MetadataImage,
     layers: &Layers<'_>,
     completions: &[Record],
+) -> Vec<Record> {
+    let raise = |name: &&str| raised_min_isr(image, layers, name, completions);
+    INTERNAL_TOPICS.iter().filter_map(raise).collect()
+}
+
+fn raised_min_isr(
+    image: &MetadataImage,
+    layers: &Layers<'_>,
+    name: &str,
+    completions: &[Record],
 ) -> Option<Record> {
-    let topic = image
-        .topic(TRANSACTIONS_TOPIC)
-        .filter(|_| !completions.is_empty())?;
-    let factor = configured_factor(layers, TRANSACTIONS_TOPIC);
+    let topic = image.topic(name).filter(|_| !completions.is_empty())?;
+    let factor = configured_factor(layers, name);
     let is_completed = |index: i32| {
         completions.iter().any(|record| {
             matches!(record, Record::PartitionChange(it) if (it.topic_id, it.partition_id) == (topic.id(), index))
@@ -87,9 +95,9 @@ pub(super) fn raise_min_isr(
     short.peek()?;
     let has_grown =
         short.all(|(index, it)| it.target_replicas().len() >= factor && is_completed(index));
-    let wanted = layers.broker_number("transaction.state.log.min.isr")?;
+    let wanted = layers.broker_number(min_isr_setting(name)?)?;
     let current: i64 = image
-        .topic_configs(TRANSACTIONS_TOPIC)
+        .topic_configs(name)
         .get(MIN_ISR)?
         .trim()
         .parse()
@@ -98,7 +106,7 @@ pub(super) fn raise_min_isr(
     (has_grown && current < wanted).then(|| {
         ConfigV1 {
             resource_type: ResourceKind::Topic.code(),
-            resource_name: TRANSACTIONS_TOPIC.to_owned(),
+            resource_name: name.to_owned(),
             name: MIN_ISR.to_owned(),
             value: Some(wanted.to_string()),
         }

@@ -293,8 +293,13 @@ fn check_group(
     configs: &OverrideMap,
 ) -> Result<(), ApiError> {
     // Not UNSUPPORTED_VERSION, whose message kafka-configs replaces with its own.
+    let is_share = configs.keys().any(|key| key.starts_with("share."));
     image
-        .require(Capability::Groups)
+        .require(if is_share {
+            Capability::ShareGroups
+        } else {
+            Capability::Groups
+        })
         .map_err(|message| ApiError::new(ErrorCode::InvalidConfig, message))?;
     if name.is_empty() {
         let message = "Default group resources are not allowed.";

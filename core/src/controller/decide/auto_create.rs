@@ -66,6 +66,15 @@ pub fn auto_create_topics(
     created.map(|_: CreateTopicsResponseData| answers)
 }
 
+/// Returns the broker config with the `min.insync.replicas` of an internal topic, if it has one.
+pub(crate) fn min_isr_setting(topic: &str) -> Option<&'static str> {
+    match topic {
+        super::TRANSACTIONS_TOPIC => Some("transaction.state.log.min.isr"),
+        super::SHARE_STATE_TOPIC => Some("share.coordinator.state.topic.min.isr"),
+        _ => None,
+    }
+}
+
 /// Describes a topic that is created automatically.
 pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
     let number = |setting: &str| layers.broker_number(setting);
@@ -109,8 +118,10 @@ pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
             ("cleanup.policy", Some("compact".to_owned())),
             ("segment.bytes", segment_bytes),
         ];
+        let min_isr = min_isr_setting(name)
+            .and_then(number)
+            .map(|count| count.to_string());
         if name == super::TRANSACTIONS_TOPIC {
-            let min_isr = number("transaction.state.log.min.isr").map(|count| count.to_string());
             configs.extend([
                 ("compression.type", Some("uncompressed".to_owned())),
                 ("min.insync.replicas", min_isr),
@@ -118,6 +129,7 @@ pub(crate) fn creatable(layers: &Layers<'_>, name: &str) -> CreatableTopic {
             ]);
         } else {
             configs.insert(1, ("compression.type", Some("producer".to_owned())));
+            configs.extend(min_isr.map(|count| ("min.insync.replicas", Some(count))));
         }
         for (config, value) in configs {
             topic.configs.push(CreatableTopicConfig {

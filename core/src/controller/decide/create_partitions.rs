@@ -87,7 +87,8 @@ fn add_partitions(
         .topic(request.name.as_str())
         .ok_or(ApiError::bare(ErrorCode::UnknownTopicOrPartition))?;
     let additional = additional(topic, request)?;
-    if let name @ (super::OFFSETS_TOPIC | super::TRANSACTIONS_TOPIC) = request.name.as_str() {
+    let name = request.name.as_str();
+    if super::is_internal_topic(name) {
         let message = format!(
             "Adding partitions to {name} would separate coordinators from their stored state."
         );

@@ -208,7 +208,7 @@ impl Description<'_> {
         overrides: &OverrideMap,
     ) -> DescribeConfigsResourceResult {
         let name = key.name();
-        let value = group_value(&self.layers, overrides, name).map(|value| value.to_string());
+        let value = group_value(&self.layers, overrides, key);
         let synonyms = self.layers.broker_synonyms(&group_synonym(name), false);
         let mut entry = self.entry(name, value, Some(key), &synonyms, false);
         if overrides.contains_key(name) {

@@ -52,8 +52,8 @@ pub use self::{
     topic_name::{INTERNAL_TOPICS, invalid_topic_name, is_internal_topic},
 };
 pub(crate) use self::{
-    auto_create::creatable,
-    topic_name::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC},
+    auto_create::{creatable, min_isr_setting},
+    topic_name::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC},
 };
 
 pub(super) use self::{

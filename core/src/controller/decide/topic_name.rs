@@ -1,13 +1,16 @@
 //! Kafka's rules for topic names.
 
 /// Topics that clients may not write to: group offsets, transaction states and share group states.
-pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"];
+pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 /// The topic that stores groups and their offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// The topic that stores the state of transactional ids.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// Holds the state of share partitions.
+pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
 /// The topic of the metadata log itself.
 pub(super) const METADATA_TOPIC_NAME: &str = "__cluster_metadata";

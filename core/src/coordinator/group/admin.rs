@@ -1,4 +1,4 @@
-//! ListGroups, DescribeGroups, ConsumerGroupDescribe and DeleteGroups.
+//! ListGroups, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and DeleteGroups.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +7,11 @@ use super::{
     classic::ClassicGroup,
     membership::Membership,
     responses::{Rejection, ResponseBudget, code_of, text},
+    settings::Settings,
 };
 use crate::{
     controller::image::MetadataImage,
-    coordinator::shard::ShardContext,
+    coordinator::shard::{ReplyToken, ShardContext},
     protocol::{
         ErrorCode, KafkaString,
         consumer::PROTOCOL_TYPE,
@@ -18,10 +19,12 @@ use crate::{
             ConsumerGroupDescribeRequestData, ConsumerGroupDescribeResponseData,
             DeleteGroupsRequestData, DeleteGroupsResponseData, DescribeGroupsRequestData,
             DescribeGroupsResponseData, ListGroupsRequestData, ListGroupsResponseData,
+            ShareGroupDescribeRequestData, ShareGroupDescribeResponseData,
             consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
             delete_groups_response::DeletableGroupResult,
             describe_groups_response::{DescribedGroup, DescribedGroupMember},
             list_groups_response::ListedGroup,
+            share_group_describe_response::DescribedGroup as DescribedShareGroup,
         },
     },
 };
@@ -46,6 +49,7 @@ pub(super) fn list(shard: &GroupShard, request: &ListGroupsRequestData) -> ListG
                 &*group.metadata().protocol_type,
             ),
             Membership::Consumer(group) => ("consumer", group.state_name(), PROTOCOL_TYPE),
+            Membership::Share(group) => ("share", group.state_name(), "share"),
             Membership::Absent => unreachable!("absent groups are not kept"),
         };
         if state_matches(state) && type_matches(group_type) {
@@ -177,12 +181,42 @@ pub(super) fn describe_consumer(
     })
 }
 
+pub(super) fn describe_share(
+    shard: &GroupShard,
+    image: &MetadataImage,
+    request: &ShareGroupDescribeRequestData,
+) -> Result<ShareGroupDescribeResponseData, ErrorCode> {
+    Settings::require_share_groups(image)?;
+    let mut budget = ResponseBudget::new(shard.bytes);
+    let groups = request.group_ids.iter().map(|id| {
+        let found = find(shard, id.as_str(), &mut budget).and_then(|group| match group {
+            Membership::Share(group) => Ok(group.describe(image)),
+            _ => Err(Rejection::wrong_type(id.as_str(), "share")),
+        });
+        let failed = DescribedShareGroup::default();
+        let described = match found {
+            _ if id.is_empty() => failed.with_error_code(ErrorCode::InvalidGroupId.code()),
+            Err(rejection) => failed
+                .with_error_code(rejection.code.code())
+                .with_error_message(Some(rejection.message)),
+            Ok(described) if request.include_authorized_operations => {
+                described.with_authorized_operations(GROUP_OPERATIONS)
+            }
+            Ok(described) => described,
+        };
+        described.with_group_id(id.clone())
+    });
+    Ok(ShareGroupDescribeResponseData::default().with_groups(groups.collect()))
+}
+
 pub(super) fn delete(
     shard: &mut GroupShard,
     context: &ShardContext<'_>,
     effects: &mut Effects,
+    token: ReplyToken,
     request: &DeleteGroupsRequestData,
 ) -> DeleteGroupsResponseData {
+    let room = shard.pending.check_room();
     let mut seen = BTreeSet::new();
     let distinct = request
         .groups_names
@@ -190,6 +224,13 @@ pub(super) fn delete(
         .filter(|id| seen.insert(id.as_str()));
     let results = distinct.map(|id| {
         let result = shard.update(context, effects, id.as_str(), |group, step| {
+            if let Membership::Share(share) = &mut group.membership {
+                room?;
+                if share.delete_state(step, token)? {
+                    // The group is deleted after its state.
+                    return Ok(());
+                }
+            }
             match &group.membership {
                 Membership::Absent => Err(ErrorCode::GroupIdNotFound),
                 membership if !membership.is_empty() => Err(ErrorCode::NonEmptyGroup),

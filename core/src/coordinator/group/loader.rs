@@ -12,6 +12,7 @@ use super::{
     membership::Membership,
     offsets::Offsets,
     records::{GroupMetadata, Key, Value},
+    share::{ShareGroup, ShareRecords},
     step::Step,
 };
 use crate::{
@@ -27,6 +28,7 @@ pub(super) struct Loader(BTreeMap<Id, StoredGroup>);
 pub(super) struct StoredGroup {
     classic: Option<GroupMetadata>,
     consumer: ConsumerRecords,
+    share: ShareRecords,
     offsets: Offsets,
 }
 
@@ -57,6 +59,9 @@ impl Loader {
             Key::MemberMetadata(member) => put(&mut consumer.members, member, decode(value)?),
             Key::TargetAssignment(member) => put(&mut consumer.targets, member, decode(value)?),
             Key::CurrentAssignment(member) => put(&mut consumer.currents, member, decode(value)?),
+            Key::ShareMember(member) => put(&mut group.share.members, member, decode(value)?),
+            Key::ShareEpoch => group.share.epoch = decode(value)?,
+            Key::ShareTopics => group.share.topics = decode(value)?,
             Key::Regex(regex) => put(&mut consumer.regexes, regex, decode(value)?),
         }
         if group.is_empty() {
@@ -102,11 +107,16 @@ impl Loader {
 
 impl StoredGroup {
     fn is_empty(&self) -> bool {
-        self.offsets.len() == 0 && self.classic.is_none() && self.consumer.is_empty()
+        self.offsets.len() == 0
+            && self.classic.is_none()
+            && self.consumer.is_empty()
+            && self.share.is_empty()
     }
 
     pub(super) fn restore(self, step: &mut Step<'_>) -> Group {
-        let membership = if self.consumer.is_empty() {
+        let membership = if !self.share.is_empty() {
+            Membership::Share(ShareGroup::restore(step, self.share).into())
+        } else if self.consumer.is_empty() {
             Membership::Classic(
                 ClassicGroup::restore(step, self.classic.unwrap_or_default()).into(),
             )

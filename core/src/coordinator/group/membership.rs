@@ -8,6 +8,7 @@ use super::{
     consumer::{self, ConsumerGroup},
     identity::Identity,
     responses::{Rejection, code_of, text},
+    share::ShareGroup,
     step::Step,
     timers::Timer,
 };
@@ -31,6 +32,7 @@ pub(super) enum Membership {
     Absent,
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerGroup>),
+    Share(Box<ShareGroup>),
 }
 
 impl Membership {
@@ -39,13 +41,14 @@ impl Membership {
             Self::Absent => true,
             Self::Classic(group) => group.is_empty(),
             Self::Consumer(group) => group.is_empty(),
+            Self::Share(group) => group.is_empty(),
         }
     }
 
     /// Returns the topics that members subscribe to, or `None` if that is unknown.
     pub(super) fn subscribed_topics(&self) -> Option<BTreeSet<Id>> {
         match self {
-            Self::Absent => None,
+            Self::Absent | Self::Share(_) => None,
             Self::Classic(group) => group.subscribed_topics(),
             Self::Consumer(group) => Some(group.subscribed_topics()),
         }
@@ -56,6 +59,7 @@ impl Membership {
             Self::Absent => {}
             Self::Classic(group) => group.delete(step),
             Self::Consumer(group) => group.delete(step),
+            Self::Share(group) => group.delete(step),
         }
         step.timers.cancel_group(step.group);
     }
@@ -84,6 +88,7 @@ impl Membership {
                 self.try_downgrade(step);
                 Ok(())
             }
+            Self::Share(_) => Err(ErrorCode::InconsistentGroupProtocol),
             _ if !request.member_id.is_empty() => Err(ErrorCode::UnknownMemberId),
             _ => {
                 step.check_room(ENTRY_BYTES + step.group.len())?;
@@ -109,7 +114,7 @@ impl Membership {
         }
         step.require_group_id()?;
         match self {
-            Self::Absent => Err(ErrorCode::UnknownMemberId),
+            Self::Absent | Self::Share(_) => Err(ErrorCode::UnknownMemberId),
             Self::Classic(group) => group.sync(step, caller.token, request),
             Self::Consumer(group) => group.classic_sync(step, caller.token, request),
         }
@@ -123,7 +128,7 @@ impl Membership {
         step.require_group_id()?;
         let identity = Identity::new(&request.member_id, &request.group_instance_id);
         match self {
-            Self::Absent => return Err(ErrorCode::UnknownMemberId),
+            Self::Absent | Self::Share(_) => return Err(ErrorCode::UnknownMemberId),
             Self::Classic(group) => group.heartbeat(step, identity, request.generation_id)?,
             Self::Consumer(group) => {
                 group.classic_heartbeat(step, identity, request.generation_id)?
@@ -149,7 +154,7 @@ impl Membership {
                 .collect()
         };
         let results = match self {
-            Self::Absent => vec![Err(ErrorCode::UnknownMemberId); leaving.len()],
+            Self::Absent | Self::Share(_) => vec![Err(ErrorCode::UnknownMemberId); leaving.len()],
             Self::Classic(group) => group.leave(step, &leaving),
             Self::Consumer(group) => group.classic_leave(step, &leaving),
         };
@@ -190,6 +195,7 @@ impl Membership {
             Self::Absent if request.member_epoch != 0 => {
                 return Err(Rejection::not_found(step.group));
             }
+            Self::Share(_) => return Err(Rejection::wrong_type(step.group, "consumer")),
             Self::Classic(_) if request.member_epoch != 0 => {
                 return Err(Rejection::wrong_type(step.group, "consumer"));
             }
@@ -215,6 +221,9 @@ impl Membership {
             }
             (Self::Consumer(group), Timer::Rebalance(id) | Timer::Sync(id)) => {
                 group.remove_members(step, [id], "rebalance timed out")
+            }
+            (Self::Share(group), Timer::Session(id)) => {
+                group.remove_member(step, id, "session timed out")
             }
             _ => unreachable!("{timer:?} outlived its group"),
         }

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `classic` | JoinGroup and SyncGroup rebalances, in which a member computes the assignment |
 //! | `consumer` | KIP-848, in which the coordinator computes it |
+//! | `share` | share groups (KIP-932) |
 //! | `membership` | routes a request to the group's protocol, and converts between the two |
 //! | `offsets` | commit, fetch, delete and expiry |
 //! | `admin` | list, describe and delete |
@@ -20,6 +21,7 @@ mod offsets;
 mod records;
 mod responses;
 mod settings;
+mod share;
 mod step;
 mod summary;
 #[cfg(test)]
@@ -31,12 +33,13 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use rand_chacha::{ChaCha12Rng, rand_core::SeedableRng};
 
 pub use self::summary::GroupSummary;
-pub(super) use self::{consumer::Matcher, settings::compression};
+pub(super) use self::{consumer::Matcher, settings::compression, share::StateJob};
 use self::{
     loader::Loader,
     membership::Membership,
     offsets::{Offsets, OpenTransactions},
     settings::Settings,
+    share::PendingResponses,
     step::Step,
     timers::Timers,
 };
@@ -59,7 +62,7 @@ use crate::{
 /// A name or id. Always a copy, so that state never keeps a request frame alive.
 type Id = Arc<str>;
 
-type Effects = super::shard::Effects<std::convert::Infallible>;
+type Effects = super::shard::Effects<StateJob>;
 
 /// The most timers, or groups of an expiry sweep, that one step handles.
 const WORK_PER_STEP: usize = 256;
@@ -80,6 +83,7 @@ impl Group {
             Membership::Absent => return 0,
             Membership::Classic(group) => (group.len(), group.bytes()),
             Membership::Consumer(group) => (group.len(), group.bytes()),
+            Membership::Share(group) => (group.len(), group.bytes()),
         };
         let keys = 1 + members + self.offsets.len();
         ENTRY_BYTES + bytes + self.offsets.bytes() + keys * id.len()
@@ -101,6 +105,7 @@ pub(crate) struct GroupShard {
     /// The sum of [`Group::bytes`].
     bytes: usize,
     timers: Timers,
+    pending: PendingResponses,
     next_sweep: Instant,
     /// The last group that an unfinished expiry sweep has visited.
     swept: Option<Id>,
@@ -239,10 +244,65 @@ impl GroupShard {
                 admin::describe_consumer(self, context.image, request)?.into()
             }
             RequestBody::DeleteGroups(request) => {
-                admin::delete(self, context, effects, request).into()
+                admin::delete(self, context, effects, caller.token, request).into()
             }
-            other => self.dispatch_transactional(context, caller, other, effects),
+            RequestBody::TxnOffsetCommit(_) | RequestBody::WriteTxnMarkers(_) => {
+                self.dispatch_transactional(context, caller, request, effects)
+            }
+            other => self.dispatch_share(context, caller, other, effects)?,
         }))
+    }
+
+    fn dispatch_share(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) -> Result<ResponseBody, ErrorCode> {
+        Ok(match request {
+            RequestBody::ShareGroupHeartbeat(request) => self.update(
+                context,
+                effects,
+                request.group_id.as_str(),
+                |group, step| {
+                    group
+                        .membership
+                        .share_heartbeat(step, caller, request)
+                        .unwrap_or_else(Into::into)
+                        .into()
+                },
+            ),
+            RequestBody::ShareGroupDescribe(request) => {
+                admin::describe_share(self, context.image, request)?.into()
+            }
+            RequestBody::DescribeShareGroupOffsets(request) => {
+                share::offsets::describe(self, context.image, caller, request, effects)?.into()
+            }
+            RequestBody::AlterShareGroupOffsets(request) => {
+                self.pending.check_room()?;
+                self.update(
+                    context,
+                    effects,
+                    request.group_id.as_str(),
+                    |group, step| {
+                        share::offsets::alter(&mut group.membership, step, caller, request).into()
+                    },
+                )
+            }
+            RequestBody::DeleteShareGroupOffsets(request) => {
+                self.pending.check_room()?;
+                self.update(
+                    context,
+                    effects,
+                    request.group_id.as_str(),
+                    |group, step| {
+                        share::offsets::delete(&mut group.membership, step, caller, request).into()
+                    },
+                )
+            }
+            other => unreachable!("{:?} is not a group API", other.api()),
+        })
     }
 
     fn dispatch_transactional(
@@ -286,7 +346,7 @@ impl GroupShard {
 }
 
 impl Shard for GroupShard {
-    type Task = std::convert::Infallible;
+    type Task = StateJob;
 
     fn route(request: &mut RequestBody, version: i16, partitions: i32) -> Route {
         fan_out::route_group(request, version, partitions)
@@ -302,6 +362,8 @@ impl Shard for GroupShard {
                 | ApiKey::OffsetCommit
                 | ApiKey::OffsetDelete
                 | ApiKey::DeleteGroups
+                | ApiKey::AlterShareGroupOffsets
+                | ApiKey::DeleteShareGroupOffsets
                 | ApiKey::TxnOffsetCommit
                 | ApiKey::WriteTxnMarkers
         )
@@ -324,6 +386,7 @@ impl Shard for GroupShard {
             groups: BTreeMap::new(),
             bytes: 0,
             timers: Timers::default(),
+            pending: PendingResponses::default(),
             next_sweep: Instant::NEVER,
             swept: None,
             topics_version: 0,
@@ -375,9 +438,9 @@ impl Shard for GroupShard {
         let response = self
             .dispatch(context, caller, request, effects)
             .unwrap_or_else(|error| Some(Self::error_response(request, caller.version, error)));
-        effects
-            .responses
-            .extend(response.map(|body| (caller.token, body)));
+        if let Some(response) = response {
+            self.pending.respond(caller.token, response, effects);
+        }
     }
 
     fn bytes(&self) -> usize {

@@ -1,16 +1,20 @@
 //! Error responses, and the bound on response size.
 
-use super::{consumer::ConsumerGroup, offsets};
+use super::{consumer::ConsumerGroup, offsets, share};
 use crate::coordinator::markers_response;
 use crate::protocol::{
     ErrorCode, KafkaString, RequestBody, ResponseBody,
     messages::{
-        ConsumerGroupDescribeResponseData, ConsumerGroupHeartbeatResponseData,
-        DeleteGroupsResponseData, DescribeGroupsResponseData, HeartbeatResponseData,
-        JoinGroupResponseData, LeaveGroupResponseData, ListGroupsResponseData,
-        OffsetDeleteResponseData, SyncGroupResponseData,
+        AlterShareGroupOffsetsResponseData, ConsumerGroupDescribeResponseData,
+        ConsumerGroupHeartbeatResponseData, DeleteGroupsResponseData,
+        DeleteShareGroupOffsetsResponseData, DescribeGroupsResponseData,
+        DescribeShareGroupOffsetsResponseData, HeartbeatResponseData, JoinGroupResponseData,
+        LeaveGroupResponseData, ListGroupsResponseData, OffsetDeleteResponseData,
+        ShareGroupDescribeResponseData, ShareGroupHeartbeatResponseData, SyncGroupResponseData,
         consumer_group_describe_response::DescribedGroup as DescribedConsumerGroup,
         delete_groups_response::DeletableGroupResult, describe_groups_response::DescribedGroup,
+        describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup,
+        share_group_describe_response::DescribedGroup as DescribedShareGroup,
     },
 };
 
@@ -70,6 +74,14 @@ impl From<Rejection> for ConsumerGroupHeartbeatResponseData {
             error_message: Some(rejection.message),
             ..Self::default()
         }
+    }
+}
+
+impl From<Rejection> for ShareGroupHeartbeatResponseData {
+    fn from(rejection: Rejection) -> Self {
+        Self::default()
+            .with_error_code(rejection.code.code())
+            .with_error_message(Some(rejection.message))
     }
 }
 
@@ -182,6 +194,44 @@ pub(crate) fn error_response(
             ConsumerGroupDescribeResponseData.groups,
             DescribedConsumerGroup
         ),
+        other => share_error(other, error_code),
+    }
+}
+
+fn share_error(request: &RequestBody, error_code: i16) -> ResponseBody {
+    match request {
+        RequestBody::ShareGroupHeartbeat(request) => {
+            let failed = ShareGroupHeartbeatResponseData::default().with_error_code(error_code);
+            share::check_heartbeat_fields(request)
+                .map_or_else(Into::into, |()| failed)
+                .into()
+        }
+        RequestBody::ShareGroupDescribe(request) => {
+            let failed = |id: &KafkaString| {
+                DescribedShareGroup::default()
+                    .with_group_id(id.clone())
+                    .with_error_code(error_code)
+            };
+            ShareGroupDescribeResponseData::default()
+                .with_groups(request.group_ids.iter().map(failed).collect())
+                .into()
+        }
+        RequestBody::DescribeShareGroupOffsets(request) => {
+            let groups = request.groups.iter().map(|group| {
+                DescribeShareGroupOffsetsResponseGroup::default()
+                    .with_group_id(group.group_id.clone())
+                    .with_error_code(error_code)
+            });
+            DescribeShareGroupOffsetsResponseData::default()
+                .with_groups(groups.collect())
+                .into()
+        }
+        RequestBody::AlterShareGroupOffsets(_) => AlterShareGroupOffsetsResponseData::default()
+            .with_error_code(error_code)
+            .into(),
+        RequestBody::DeleteShareGroupOffsets(_) => DeleteShareGroupOffsetsResponseData::default()
+            .with_error_code(error_code)
+            .into(),
         other => unreachable!("{:?} is not a group API", other.api()),
     }
 }

@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, time::Duration};
 use super::{consumer::Assignor, responses::Rejection};
 use crate::{
     batch::{Compression, CompressionType},
-    config::{Layers, OverrideMap},
+    config::{Layers, group_keys::GroupSetting},
     controller::{Capability, image::MetadataImage},
     protocol::ErrorCode,
 };
@@ -20,6 +20,7 @@ pub(super) struct Settings {
     pub(super) session_timeout: GroupSetting,
     pub(super) heartbeat_interval: GroupSetting,
     pub(super) assignment_interval: GroupSetting,
+    pub(super) share: ShareGroupSettings,
     /// Never empty; the first is the default.
     pub(super) assignors: Vec<Assignor>,
     pub(super) migration: MigrationPolicy,
@@ -49,12 +50,7 @@ impl Settings {
         let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
         let size = |name: &str| usize::try_from(long(name)).unwrap_or(0);
         let text = |name: &str| layers.broker_value(name).text.unwrap_or_default();
-        let per_group = |name: &str| GroupSetting {
-            name: format!("consumer.{name}"),
-            default: int(&format!("group.consumer.{name}")),
-            min: int(&format!("group.consumer.min.{name}")),
-            max: int(&format!("group.consumer.max.{name}")),
-        };
+        let per_group = |name: &str| GroupSetting::new(&layers, name);
         let names = text("group.consumer.assignors");
         let mut assignors: Vec<Assignor> =
             names.split(',').filter_map(Assignor::configured).collect();
@@ -69,9 +65,15 @@ impl Settings {
             initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
             consumer_protocol: text("group.coordinator.rebalance.protocols").contains("consumer"),
             consumer_max_size: size("group.consumer.max.size"),
-            session_timeout: per_group("session.timeout.ms"),
-            heartbeat_interval: per_group("heartbeat.interval.ms"),
-            assignment_interval: per_group("assignment.interval.ms"),
+            session_timeout: per_group("consumer.session.timeout.ms"),
+            heartbeat_interval: per_group("consumer.heartbeat.interval.ms"),
+            assignment_interval: per_group("consumer.assignment.interval.ms"),
+            share: ShareGroupSettings {
+                max_size: size("group.share.max.size"),
+                session_timeout: per_group("share.session.timeout.ms"),
+                heartbeat_interval: per_group("share.heartbeat.interval.ms"),
+                assignment_interval: per_group("share.assignment.interval.ms"),
+            },
             assignors,
             migration: MigrationPolicy {
                 upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
@@ -96,6 +98,12 @@ impl Settings {
             .find(|assignor| assignor.name() == name)
     }
 
+    /// Checks that the cluster's feature levels allow share groups.
+    pub(super) fn require_share_groups(image: &MetadataImage) -> Result<(), Rejection> {
+        let allowed = image.require(Capability::ShareGroups);
+        allowed.map_err(|message| Rejection::new(ErrorCode::UnsupportedVersion, message))
+    }
+
     /// Checks that both this broker and the cluster's feature levels allow KIP-848.
     pub(super) fn require_consumer_protocol(&self, image: &MetadataImage) -> Result<(), Rejection> {
         let allowed = if self.consumer_protocol {
@@ -107,20 +115,10 @@ impl Settings {
     }
 }
 
-/// A duration in milliseconds that a group config can override within the broker's bounds.
 #[derive(Debug)]
-pub(super) struct GroupSetting {
-    name: String,
-    default: i32,
-    min: i32,
-    max: i32,
-}
-
-impl GroupSetting {
-    pub(super) fn resolve(&self, overrides: &OverrideMap) -> i32 {
-        let set = overrides
-            .get(&self.name)
-            .and_then(|text| text.trim().parse::<i32>().ok());
-        set.map_or(self.default, |value| value.min(self.max).max(self.min))
-    }
+pub(super) struct ShareGroupSettings {
+    pub(super) max_size: usize,
+    pub(super) session_timeout: GroupSetting,
+    pub(super) heartbeat_interval: GroupSetting,
+    pub(super) assignment_interval: GroupSetting,
 }

@@ -6,12 +6,13 @@ use super::{
     Effects, Id,
     records::{Key, Value},
     responses::Rejection,
-    settings::{GroupSetting, Settings},
+    settings::Settings,
     timers::{Timer, Timers},
 };
 use crate::{
     acl::Subject,
     batch::Compression,
+    config::group_keys::GroupSetting,
     controller::image::MetadataImage,
     coordinator::shard::{ReplyToken, ShardRecord},
     event::Event,

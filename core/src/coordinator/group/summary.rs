@@ -13,6 +13,8 @@ pub struct GroupSummary {
     pub id: Arc<str>,
     /// The state, as ListGroups names it.
     pub state: &'static str,
+    /// Whether it is a share group, which commits no offsets.
+    pub is_share: bool,
     /// The number of members.
     pub members: usize,
     /// The committed offsets.
@@ -27,6 +29,7 @@ impl GroupShard {
             let (state, members) = match &group.membership {
                 Membership::Classic(group) => (group.state_name(), group.len()),
                 Membership::Consumer(group) => (group.state_name(), group.len()),
+                Membership::Share(group) => (group.state_name(), group.len()),
                 Membership::Absent => unreachable!("absent groups are not kept"),
             };
             // Every series repeats the group id.
@@ -35,6 +38,7 @@ impl GroupShard {
                 summaries.push(GroupSummary {
                     id: Arc::clone(id),
                     state,
+                    is_share: matches!(group.membership, Membership::Share(_)),
                     members,
                     offsets: group.offsets.committed().collect(),
                 });

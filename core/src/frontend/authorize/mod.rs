@@ -6,8 +6,8 @@
 //! | `rejections` | the error response for a request, or for its removed entries |
 //! | `responses` | hides resources that the client may not describe, and adds the removed entries |
 //!
-//! Three handlers also check [`RequestContext::subject`], because their requests do not name all their topics: Fetch,
-//! DescribeTopicPartitions, and ConsumerGroupHeartbeat with a regex.
+//! Some handlers also check [`RequestContext::subject`], because their requests do not name all their topics: Fetch,
+//! DescribeTopicPartitions, ConsumerGroupHeartbeat with a regex, and those for the records and offsets of share groups.
 
 mod check;
 mod rejections;

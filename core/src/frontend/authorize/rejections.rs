@@ -7,8 +7,8 @@ use crate::{
         AnyReply, AnyRequest, ControllerReply, ControllerRequest,
         decide::{acls, client_quotas},
     },
-    coordinator::{group_error, transaction_error},
-    frontend::{alter_log_dirs, produce::Refusal},
+    coordinator::{group_error, share_state_error, transaction_error},
+    frontend::{alter_log_dirs, produce::Refusal, share},
     protocol::{
         ErrorCode, KafkaString, KafkaUuid, ProduceResponse, ProduceTopicResponse,
         RequestBody as Body, ResponseBody,
@@ -240,9 +240,22 @@ pub(super) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseB
         | Body::DescribeGroups(_)
         | Body::ConsumerGroupDescribe(_)
         | Body::DeleteGroups(_)
+        | Body::ShareGroupDescribe(_)
+        | Body::DescribeShareGroupOffsets(_)
+        | Body::AlterShareGroupOffsets(_)
+        | Body::DeleteShareGroupOffsets(_)
         | Body::TxnOffsetCommit(_)
         | Body::WriteTxnMarkers(_) => group_error(&body, version, error),
 
+        Body::InitializeShareGroupState(_)
+        | Body::ReadShareGroupState(_)
+        | Body::WriteShareGroupState(_)
+        | Body::DeleteShareGroupState(_)
+        | Body::ReadShareGroupStateSummary(_) => share_state_error(&body, error),
+        Body::ShareFetch(_) => share::error_response(true, (error, text())),
+        Body::ShareAcknowledge(_) => share::error_response(false, (error, text())),
+
+        Body::ShareGroupHeartbeat(_) => top_level!(ShareGroupHeartbeatResponseData),
         Body::JoinGroup(_) => top_level!(JoinGroupResponseData),
         Body::ConsumerGroupHeartbeat(_) => top_level!(ConsumerGroupHeartbeatResponseData),
         Body::Vote(_) => top_level!(VoteResponseData),

@@ -16,9 +16,12 @@ use crate::{
         messages::{
             self as m, consumer_group_describe_response::DescribedGroup,
             offset_fetch_response::OffsetFetchResponseTopics,
+            share_group_describe_response::DescribedGroup as DescribedShareGroup,
         },
     },
 };
+
+const HIDDEN_ASSIGNMENT: &str = "The group is assigned a topic that the client may not describe.";
 
 #[derive(Debug)]
 pub(in crate::frontend) struct ResponseFilter {
@@ -86,6 +89,10 @@ impl ResponseFilter {
                     self.hide_assignments(acls, it);
                 }
             }
+            Body::ShareGroupDescribe(body) => body
+                .groups
+                .iter_mut()
+                .for_each(|it| self.hide_share_group(acls, it)),
             Body::OffsetFetch(body) => {
                 for group in &mut body.groups {
                     group.topics.retain(|it| {
@@ -132,6 +139,28 @@ impl ResponseFilter {
         }
     }
 
+    fn hide_share_group(&self, acls: &Acls, group: &mut DescribedShareGroup) {
+        self.subject.restrict(
+            acls,
+            &mut group.authorized_operations,
+            Group,
+            group.group_id.as_str(),
+        );
+        let mut topics = group
+            .members
+            .iter()
+            .flat_map(|member| &member.assignment.topic_partitions);
+        if !topics.all(|it| {
+            self.subject
+                .may(acls, Operation::Describe, Topic, it.topic_name.as_str())
+        }) {
+            *group = DescribedShareGroup::default()
+                .with_group_id(take(&mut group.group_id))
+                .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
+                .with_error_message(Some(KafkaString::from_static(HIDDEN_ASSIGNMENT)));
+        }
+    }
+
     fn hide_assignments(&self, acls: &Acls, group: &mut DescribedGroup) {
         let assignments = group
             .members
@@ -144,11 +173,10 @@ impl ResponseFilter {
                     .may(acls, Operation::Describe, Topic, it.topic_name.as_str())
             });
         if !is_visible {
-            let message = "The group is assigned a topic that the client may not describe.";
             *group = DescribedGroup::default()
                 .with_group_id(take(&mut group.group_id))
                 .with_error_code(ErrorCode::TopicAuthorizationFailed.code())
-                .with_error_message(Some(KafkaString::from_static(message)));
+                .with_error_message(Some(KafkaString::from_static(HIDDEN_ASSIGNMENT)));
         }
     }
 }
@@ -192,6 +220,8 @@ fn merge(whole: &mut Body, part: Body) {
         TxnOffsetCommit.topics,
         DescribeGroups.groups,
         ConsumerGroupDescribe.groups,
+        ShareGroupDescribe.groups,
+        DescribeShareGroupOffsets.groups,
         DeleteGroups.results,
         AddPartitionsToTxn.results_by_topic_v3_and_below,
         DescribeTransactions.transaction_states

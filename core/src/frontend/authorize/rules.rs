@@ -167,6 +167,57 @@ impl Check<'_> {
                 })
             }
 
+            Body::ShareGroupHeartbeat(request) => {
+                self.group(Read, &request.group_id)?;
+                let mut names = request.subscribed_topic_names.iter().flatten();
+                names.try_for_each(|name| self.topic(Describe, name))
+            }
+            Body::ShareGroupDescribe(request) => {
+                each!(self, ShareGroupDescribe, request.group_ids, |check, id| {
+                    check.group(Describe, id)
+                })
+            }
+            // These five handlers reject each topic themselves. The check of the topics only logs the denial.
+            Body::ShareFetch(request) => self.share_topics(
+                &request.group_id,
+                request.topics.iter().map(|it| it.topic_id),
+            ),
+            Body::ShareAcknowledge(request) => self.share_topics(
+                &request.group_id,
+                request.topics.iter().map(|it| it.topic_id),
+            ),
+            Body::DescribeShareGroupOffsets(request) => {
+                each!(
+                    self,
+                    DescribeShareGroupOffsets,
+                    request.groups,
+                    |check, it| { check.group(Describe, &it.group_id) }
+                )?;
+                let mut topics = request
+                    .groups
+                    .iter()
+                    .flat_map(|group| group.topics.iter().flatten());
+                topics
+                    .try_for_each(|it| self.topic(Describe, &it.topic_name))
+                    .or(Ok(()))
+            }
+            Body::AlterShareGroupOffsets(request) => {
+                self.group(Read, &request.group_id)?;
+                request
+                    .topics
+                    .iter()
+                    .try_for_each(|it| self.topic(Read, &it.topic_name))
+                    .or(Ok(()))
+            }
+            Body::DeleteShareGroupOffsets(request) => {
+                self.group(Delete, &request.group_id)?;
+                request
+                    .topics
+                    .iter()
+                    .try_for_each(|it| self.topic(Read, &it.topic_name))
+                    .or(Ok(()))
+            }
+
             Body::InitProducerId(request) => match &request.transactional_id {
                 Some(id) => self.transaction(Write, id),
                 None if self
@@ -213,6 +264,11 @@ impl Check<'_> {
             Body::WriteTxnMarkers(_) if self.has_cluster(Alter) => Ok(()),
 
             Body::WriteTxnMarkers(_)
+            | Body::InitializeShareGroupState(_)
+            | Body::ReadShareGroupState(_)
+            | Body::WriteShareGroupState(_)
+            | Body::DeleteShareGroupState(_)
+            | Body::ReadShareGroupStateSummary(_)
             | Body::Vote(_)
             | Body::BeginQuorumEpoch(_)
             | Body::EndQuorumEpoch(_)
@@ -287,6 +343,18 @@ impl Check<'_> {
         outcomes
             .filter(|outcome| *outcome != Err(ErrorCode::UnknownTopicId))
             .collect()
+    }
+
+    /// The handlers reject a request without a group.
+    fn share_topics(
+        &mut self,
+        group: &Option<KafkaString>,
+        mut topics: impl Iterator<Item = KafkaUuid>,
+    ) -> Outcome {
+        group.iter().try_for_each(|group| self.group(Read, group))?;
+        topics
+            .try_for_each(|id| self.topic_ref(Read, TopicRef::Id(id.into())))
+            .or(Ok(()))
     }
 
     /// Never rejects the whole request, since the client needs the brokers.

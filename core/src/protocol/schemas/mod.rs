@@ -9,4 +9,5 @@ pub(super) mod membership;
 pub(super) mod producers;
 pub(super) mod quorum;
 pub(super) mod security;
+pub(super) mod share;
 pub(super) mod transactions;

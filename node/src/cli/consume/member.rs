@@ -68,10 +68,7 @@ pub(super) async fn run(
         progress_at: Instant::now(),
         failed_commits: BTreeSet::new(),
     };
-    let mut signals = Signals {
-        interrupt: signal(SignalKind::interrupt())?,
-        terminate: signal(SignalKind::terminate())?,
-    };
+    let mut signals = Signals::new()?;
     let result = tokio::select! {
         biased;
         status = signals.next() => Ok(status),
@@ -85,13 +82,20 @@ pub(super) async fn run(
     result.and_then(|status| closed.map(|()| status))
 }
 
-struct Signals {
+pub(super) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
-    async fn next(&mut self) -> ExitCode {
+    pub(super) fn new() -> io::Result<Self> {
+        Ok(Self {
+            interrupt: signal(SignalKind::interrupt())?,
+            terminate: signal(SignalKind::terminate())?,
+        })
+    }
+
+    pub(super) async fn next(&mut self) -> ExitCode {
         tokio::select! {
             _ = self.interrupt.recv() => INTERRUPTED.into(),
             _ = self.terminate.recv() => TERMINATED.into(),

@@ -2,6 +2,7 @@
 
 mod format;
 mod member;
+mod share;
 mod writer;
 
 use std::{
@@ -58,6 +59,16 @@ pub(super) struct ConsumeArgs {
         value_parser = clap::builder::NonEmptyStringValueParser::new()
     )]
     group: Option<String>,
+    /// Join this share group: each record goes to one member, and is accepted once it is printed
+    ///
+    /// The group's configs decide where it starts and its isolation level; `seedlog group reset-offsets --share` sets the start.
+    #[arg(
+        long,
+        value_name = "GROUP",
+        conflicts_with_all = ["group", "partitions", "offset", "timestamp", "last", "from_beginning", "isolation_level", "exit_at_end"],
+        value_parser = clap::builder::NonEmptyStringValueParser::new()
+    )]
+    share_group: Option<String>,
     /// The time without a heartbeat after which the group removes this member, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
     session_timeout_ms: u64,
@@ -193,6 +204,9 @@ async fn consume(args: &ConsumeArgs) -> Result<ExitCode, CommandError> {
     };
     if let Some(group) = &args.group {
         return member::run(args, group, client).await;
+    }
+    if let Some(group) = &args.share_group {
+        return share::run(args, group, client).await;
     }
     let frame_bytes_max = client.response_bytes_max;
     let mut consumer =

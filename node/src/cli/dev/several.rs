@@ -158,6 +158,11 @@ fn config(args: &DevArgs, number: u16) -> Result<NodeConfig, SetupError> {
             replicas.to_string(),
         ),
         ("transaction.state.log.min.isr", in_sync.to_string()),
+        (
+            "share.coordinator.state.topic.replication.factor",
+            replicas.to_string(),
+        ),
+        ("share.coordinator.state.topic.min.isr", in_sync.to_string()),
         ("min.insync.replicas", in_sync.to_string()),
     ];
     Ok(super::with_addresses(args, number - 1, settings.into())?)

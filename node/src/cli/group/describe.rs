@@ -11,7 +11,7 @@ use seedlog_core::{
 };
 use serde_json::Value;
 
-use super::{Names, queries::Queries, report};
+use super::{Names, queries::Queries, report, share};
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
     json,
@@ -65,11 +65,29 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<bool, CommandError> {
 
 async fn document(queries: &mut Queries<'_>, group: &str) -> Result<Value, CommandError> {
     let description = queries.describe(group).await?;
+    let offsets = if description.group_type == share::GROUP_TYPE {
+        share::document(&queries.share_offsets(group).await?, &description.members)
+    } else {
+        offsets_document(queries, group, &description.members).await?
+    };
+    Ok(serde_json::json!({
+        "group": group,
+        "type": description.group_type,
+        "state": description.state,
+        "assignor": description.assignor,
+        "coordinator": description.coordinator.0,
+        "members": description.members.iter().map(json::member).collect::<Value>(),
+        "offsets": offsets,
+    }))
+}
+
+async fn offsets_document(
+    queries: &mut Queries<'_>,
+    group: &str,
+    members: &[MemberDescription],
+) -> Result<Value, CommandError> {
     let committed = queries.committed(group).await?;
-    let assigned = description
-        .members
-        .iter()
-        .flat_map(|member| &member.partitions);
+    let assigned = members.iter().flat_map(|member| &member.partitions);
     let partitions: BTreeSet<TopicPartition> = committed.keys().chain(assigned).cloned().collect();
     let ends = queries.log_offsets(&partitions, OffsetSpec::Latest).await?;
     let offsets = partitions.iter().map(|partition| {
@@ -82,15 +100,7 @@ async fn document(queries: &mut Queries<'_>, group: &str) -> Result<Value, Comma
             "lag": end.zip(offset).map(|(end, offset)| end.saturating_sub(*offset)),
         })
     });
-    Ok(serde_json::json!({
-        "group": group,
-        "type": description.group_type,
-        "state": description.state,
-        "assignor": description.assignor,
-        "coordinator": description.coordinator.0,
-        "members": description.members.iter().map(json::member).collect::<Value>(),
-        "offsets": offsets.collect::<Value>(),
-    }))
+    Ok(offsets.collect())
 }
 
 async fn describe(
@@ -114,6 +124,20 @@ async fn describe(
     if shows_members {
         return Ok(print_members(members)?);
     }
+    if group_type == share::GROUP_TYPE {
+        return Ok(share::print(
+            &queries.share_offsets(group).await?,
+            &members,
+        )?);
+    }
+    print_offsets(queries, group, &members).await
+}
+
+async fn print_offsets(
+    queries: &mut Queries<'_>,
+    group: &str,
+    members: &[MemberDescription],
+) -> Result<(), CommandError> {
     let committed = queries.committed(group).await?;
     let owners: BTreeMap<&TopicPartition, &MemberDescription> = members
         .iter()

@@ -1,10 +1,14 @@
-//! `seedlog group`: list, describe, reset and delete consumer groups.
+//! `seedlog group`: list, describe, reset and delete consumer groups and share groups.
 
 mod describe;
 mod queries;
 mod reset;
+mod share;
 
-use std::{collections::BTreeSet, process::ExitCode};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    process::ExitCode,
+};
 
 use clap::{Subcommand, builder::NonEmptyStringValueParser};
 use seedlog_core::{
@@ -27,7 +31,8 @@ pub(super) enum GroupCommand {
     List(ListArgs),
     /// Show each group's state, and the committed offset, lag and owner of each partition
     ///
-    /// Lag is the partition's high watermark minus the committed offset. An unknown value is shown as `-`.
+    /// Lag is the partition's high watermark minus the committed offset. A share group has start offsets, and its lag counts the records
+    /// that are not complete. An unknown value is shown as `-`.
     Describe(describe::DescribeArgs),
     /// Change the committed offsets of a group that has no members
     ///
@@ -106,8 +111,17 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
         return Ok(true);
     }
     let mut committed = Vec::new();
-    for group in groups.keys() {
+    let mut share_lags = BTreeMap::new();
+    for (group, listing) in &groups {
         committed.push(queries.committed(group).await?);
+        if listing.group_type == share::GROUP_TYPE {
+            let offsets = queries.share_offsets(group).await?;
+            let lags = offsets.values().map(|offset| offset.lag.map(i128::from));
+            share_lags.insert(
+                group.clone(),
+                lags.sum::<Option<i128>>().filter(|_| !offsets.is_empty()),
+            );
+        }
     }
     let partitions = committed
         .iter()
@@ -122,6 +136,7 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
                 Some(i128::from(*ends.get(partition)?) - i128::from(*offset))
             });
             let lag = lags.sum::<Option<i128>>().filter(|_| !offsets.is_empty());
+            let lag = share_lags.get(&group).copied().unwrap_or(lag);
             (group, listing, lag)
         });
     if args.json {

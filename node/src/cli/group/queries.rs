@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use seedlog_core::{
     client::{
         AdminAnswer, AdminCall, AdminRequest, AdminResponse, GroupDescription, GroupListing,
-        OffsetSpec,
+        OffsetSpec, RequestError,
     },
     ids::{Offset, TopicName, TopicPartition},
     protocol::ErrorCode,
 };
 
+use super::{code, share::ShareOffsets};
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError, Session, unexpected},
     extended_session::ExtendedSession,
@@ -42,8 +43,35 @@ impl<'a> Queries<'a> {
         let request = AdminRequest::DescribeGroup {
             group: group.to_owned(),
         };
-        match self.coordinators.call(request).await? {
+        let response = match self.coordinators.call(request).await {
+            Err(error) if code(&error) == Some(ErrorCode::GroupIdNotFound) => {
+                let request = AdminRequest::DescribeShareGroup {
+                    group: group.to_owned(),
+                };
+                self.coordinators.call(request).await.map_err(|other| {
+                    let is_unsupported =
+                        matches!(other, CommandError::Request(RequestError::Unsupported(_)))
+                            || code(&other) == Some(ErrorCode::UnsupportedVersion);
+                    if is_unsupported { error } else { other }
+                })?
+            }
+            response => response?,
+        };
+        match response {
             AdminResponse::Group(description) => Ok(description),
+            _ => Err(unexpected()),
+        }
+    }
+
+    pub(super) async fn share_offsets(
+        &mut self,
+        group: &str,
+    ) -> Result<ShareOffsets, CommandError> {
+        let request = AdminRequest::FetchShareOffsets {
+            group: group.to_owned(),
+        };
+        match self.coordinators.call(request).await? {
+            AdminResponse::ShareOffsets(offsets) => Ok(offsets),
             _ => Err(unexpected()),
         }
     }
@@ -62,10 +90,13 @@ impl<'a> Queries<'a> {
         &mut self,
         group: &str,
         offsets: Offsets,
+        is_share: bool,
     ) -> Result<BTreeMap<TopicPartition, ErrorCode>, CommandError> {
-        let request = AdminRequest::CommitOffsets {
-            group: group.to_owned(),
-            offsets,
+        let group = group.to_owned();
+        let request = if is_share {
+            AdminRequest::AlterShareOffsets { group, offsets }
+        } else {
+            AdminRequest::CommitOffsets { group, offsets }
         };
         match self.coordinators.call(request).await? {
             AdminResponse::Committed(results) => Ok(results),

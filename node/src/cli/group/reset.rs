@@ -12,7 +12,7 @@ use seedlog_core::{
 use super::{
     Names, code,
     queries::{Offsets, Queries},
-    report,
+    report, share,
 };
 use crate::cli::{
     bootstrap::{Bootstrap, CommandError},
@@ -29,6 +29,9 @@ pub(in crate::cli) struct ResetArgs {
     scope: Scope,
     #[command(flatten)]
     target: Target,
+    /// Create a group that does not exist as a share group
+    #[arg(long)]
+    share: bool,
     /// Commit the new offsets
     #[arg(long)]
     execute: bool,
@@ -106,15 +109,27 @@ async fn reset(
     mut partitions: BTreeSet<TopicPartition>,
 ) -> Result<bool, CommandError> {
     let has_members = || RequestError::Rejected(ErrorCode::NonEmptyGroup.into()).into();
-    match queries.describe(group).await {
-        Ok(description) if description.members.is_empty() => {}
+    let is_share = match queries.describe(group).await {
+        Ok(description) if description.members.is_empty() => {
+            args.share || description.group_type == share::GROUP_TYPE
+        }
         Ok(_) => return Err(has_members()),
         // The commit creates the group, which sets where a new application starts.
         Err(error)
-            if code(&error) == Some(ErrorCode::GroupIdNotFound) && !args.scope.all_topics => {}
+            if code(&error) == Some(ErrorCode::GroupIdNotFound) && !args.scope.all_topics =>
+        {
+            args.share
+        }
         Err(error) => return Err(error),
-    }
-    let committed = queries.committed(group).await?;
+    };
+    let committed = if is_share {
+        let offsets = queries.share_offsets(group).await?.into_iter();
+        offsets
+            .map(|(partition, offset)| (partition, offset.start_offset))
+            .collect()
+    } else {
+        queries.committed(group).await?
+    };
     if args.scope.all_topics {
         partitions.extend(committed.keys().cloned());
     }
@@ -128,7 +143,7 @@ async fn reset(
         .resolve(queries, &partitions, &committed)
         .await?;
     if args.execute {
-        for (partition, error) in queries.commit(group, offsets.clone()).await? {
+        for (partition, error) in queries.commit(group, offsets.clone(), is_share).await? {
             if error == ErrorCode::UnknownMemberId {
                 return Err(has_members());
             }

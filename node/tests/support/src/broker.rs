@@ -55,7 +55,8 @@ impl Site {
              controller.quorum.voters=1@{controller}\nlisteners=PLAINTEXT://{address},CONTROLLER://{controller}\n\
              advertised.listeners=PLAINTEXT://{advertised}\n\
              offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\n\
-             transaction.state.log.min.isr=1\n{more}"
+             transaction.state.log.min.isr=1\nshare.coordinator.state.topic.replication.factor=1\n\
+             share.coordinator.state.topic.min.isr=1\n{more}"
         );
         Self::with(folder, address, &settings)
     }

@@ -88,6 +88,7 @@ fn fence(
     let is_anonymous =
         epoch < 0 && request.member_id.is_empty() && request.group_instance_id.is_none();
     match membership {
+        Membership::Share(_) => Err(ErrorCode::GroupIdNotFound),
         // Producers before KIP-447 name no member.
         _ if is_transactional && is_anonymous => Ok(()),
         _ if step.planted.has(Planted::B73c) => Ok(()),

@@ -22,7 +22,7 @@ pub(in crate::coordinator::group) fn delete(
 ) -> Result<OffsetDeleteResponseData, ErrorCode> {
     step.require_group_id()?;
     match &group.membership {
-        Membership::Absent => return Err(ErrorCode::GroupIdNotFound),
+        Membership::Absent | Membership::Share(_) => return Err(ErrorCode::GroupIdNotFound),
         Membership::Classic(group) if !group.is_empty() && !group.has_consumers() => {
             return Err(ErrorCode::NonEmptyGroup);
         }
@@ -72,6 +72,8 @@ pub(in crate::coordinator::group) fn delete(
 pub(in crate::coordinator::group) fn expire(group: &mut Group, step: &mut Step<'_>) {
     let ignore_members = step.planted.has(Planted::B72);
     let empty_since = match &group.membership {
+        // As in Kafka, share groups never expire.
+        Membership::Share(_) => return,
         _ if ignore_members => i64::MIN,
         Membership::Classic(group) if group.has_pending_members() => return,
         Membership::Classic(group) if group.is_empty() => group.metadata().state_timestamp,

@@ -4,6 +4,7 @@
 
 mod classic;
 mod consumer;
+mod share;
 
 use bytes::Bytes;
 
@@ -13,6 +14,7 @@ pub(super) use self::{
         ClassicSession, CurrentAssignment, GroupEpoch, MemberMetadata, MemberState, Partition,
         Partitions, ResolvedRegex, TargetEpoch, by_topic,
     },
+    share::{ShareEpoch, ShareMember, StateTopic, StateTopics},
 };
 use crate::coordinator::codec::{Decoded, Reader, Writer};
 use crate::ids::Uuid;
@@ -29,6 +31,9 @@ pub(super) enum Key<'key> {
     TargetAssignment(&'key str),
     CurrentAssignment(&'key str),
     Regex(&'key str),
+    ShareMember(&'key str),
+    ShareEpoch,
+    ShareTopics,
 }
 
 impl<'key> Key<'key> {
@@ -41,6 +46,9 @@ impl<'key> Key<'key> {
             Self::TargetEpoch => (6, None),
             Self::TargetAssignment(member) => (7, Some(member)),
             Self::CurrentAssignment(member) => (8, Some(member)),
+            Self::ShareMember(member) => (10, Some(member)),
+            Self::ShareEpoch => (11, None),
+            Self::ShareTopics => (15, None),
             Self::Regex(regex) => (16, Some(regex)),
         };
         let mut writer = Writer::new(record_type, false);
@@ -66,6 +74,9 @@ impl<'key> Key<'key> {
             6 => Self::TargetEpoch,
             7 => Self::TargetAssignment(reader.str()?),
             8 => Self::CurrentAssignment(reader.str()?),
+            10 => Self::ShareMember(reader.str()?),
+            11 => Self::ShareEpoch,
+            15 => Self::ShareTopics,
             16 => Self::Regex(reader.str()?),
             _ => return Ok(None),
         };

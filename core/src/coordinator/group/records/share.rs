@@ -1,0 +1,137 @@
+//! The records of a share group. Its assignment is not stored: members own nothing, so a new coordinator computes another.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::{Decoded, Reader, Value, Writer};
+use crate::{
+    coordinator::group::{ENTRY_BYTES, Id},
+    ids::Uuid,
+};
+
+/// `ShareGroupMetadataValue`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ShareEpoch(pub(crate) i32);
+
+impl Value for ShareEpoch {
+    fn encode(&self) -> Bytes {
+        let mut writer = Writer::new(0, true);
+        writer.i32(self.0);
+        // Kafka's hash of the subscribed topics.
+        writer.i64(0);
+        writer.end();
+        writer.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let (mut reader, _) = Reader::value(bytes, 0)?;
+        let (epoch, _hash) = (reader.i32()?, reader.i64()?);
+        reader.end().map(|()| Self(epoch))
+    }
+}
+
+/// `ShareGroupMemberMetadataValue`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ShareMember {
+    pub(crate) rack_id: Option<Id>,
+    pub(crate) client_id: Id,
+    pub(crate) client_host: Id,
+    pub(crate) topics: BTreeSet<Id>,
+}
+
+impl ShareMember {
+    pub(crate) fn bytes(&self) -> usize {
+        let names = self
+            .topics
+            .iter()
+            .chain(&self.rack_id)
+            .chain([&self.client_id]);
+        ENTRY_BYTES + names.map(|name| 96 + name.len()).sum::<usize>()
+    }
+}
+
+impl Value for ShareMember {
+    fn encode(&self) -> Bytes {
+        let mut writer = Writer::new(0, true);
+        writer.nullable_string(self.rack_id.as_deref());
+        writer.string(&self.client_id);
+        writer.string(&self.client_host);
+        writer.array(self.topics.iter(), |writer, topic| writer.string(topic));
+        writer.end();
+        writer.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let (mut reader, _) = Reader::value(bytes, 0)?;
+        let member = Self {
+            rack_id: reader.nullable_id()?,
+            client_id: reader.id()?,
+            client_host: reader.id()?,
+            topics: reader.array(Reader::id)?,
+        };
+        reader.end().map(|()| member)
+    }
+}
+
+/// A topic for which share coordinators may hold state of the group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct StateTopic {
+    pub(crate) name: Id,
+    /// The partitions that are known to have state. Only these are assigned.
+    pub(crate) initialized: BTreeSet<i32>,
+    pub(crate) is_deleting: bool,
+}
+
+/// `ShareGroupStatePartitionMetadataValue`.
+pub(crate) type StateTopics = BTreeMap<Uuid, StateTopic>;
+
+impl Value for StateTopics {
+    fn encode(&self) -> Bytes {
+        let mut writer = Writer::new(0, true);
+        // The lists of initializing, initialized and deleting topics.
+        for list in [(false, true), (false, false), (true, true)] {
+            let topics = self
+                .iter()
+                .filter(|(_, topic)| (topic.is_deleting, topic.initialized.is_empty()) == list);
+            writer.array(
+                topics.collect::<Vec<_>>().into_iter(),
+                |writer, (id, topic)| {
+                    writer.raw(&id.0);
+                    writer.string(&topic.name);
+                    if !topic.is_deleting {
+                        writer.array(topic.initialized.iter().copied(), Writer::i32);
+                    }
+                    writer.end();
+                },
+            );
+        }
+        writer.end();
+        writer.finish()
+    }
+
+    fn decode(bytes: &[u8]) -> Decoded<Self> {
+        let (mut reader, _) = Reader::value(bytes, 0)?;
+        let mut topics = Self::new();
+        for is_deleting in [false, false, true] {
+            reader.array::<(), ()>(|reader| {
+                let (id, name) = (Uuid(reader.fixed()?), reader.id()?);
+                let initialized = if is_deleting {
+                    BTreeSet::new()
+                } else {
+                    reader.array(Reader::i32)?
+                };
+                topics.insert(
+                    id,
+                    StateTopic {
+                        name,
+                        initialized,
+                        is_deleting,
+                    },
+                );
+                reader.end()
+            })?;
+        }
+        reader.end().map(|()| topics)
+    }
+}

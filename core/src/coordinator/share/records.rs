@@ -1,0 +1,94 @@
+//! The records of `__share_group_state`: Kafka's `ShareSnapshotKey` and `ShareSnapshotValue`.
+//!
+//! Every record is a whole snapshot, so compaction prunes the topic.
+
+use bytes::Bytes;
+
+use crate::{
+    coordinator::{
+        codec::{Decoded, Reader, Writer},
+        shard::CorruptRecord,
+    },
+    ids::Uuid,
+    share::{Progress, ShareKey, StateBatch},
+};
+
+const SNAPSHOT: i16 = 0;
+
+/// The leader epoch of a state that no leader has read.
+pub(super) const NO_LEADER: i32 = -1;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Snapshot {
+    /// Counts the snapshots of the key.
+    pub(super) number: i32,
+    pub(super) state_epoch: i32,
+    pub(super) leader_epoch: i32,
+    pub(super) progress: Progress,
+}
+
+pub(super) fn encode_key(key: &ShareKey) -> Bytes {
+    let mut writer = Writer::new(SNAPSHOT, false);
+    writer.string(&key.group);
+    writer.raw(&key.partition.0.0);
+    writer.i32(key.partition.1);
+    writer.finish()
+}
+
+pub(super) fn decode_key(bytes: &[u8]) -> Decoded<ShareKey> {
+    let (mut reader, record_type) = Reader::key(bytes)?;
+    if record_type != SNAPSHOT {
+        return Err(CorruptRecord("unknown share state record type"));
+    }
+    Ok(ShareKey {
+        group: reader.id()?,
+        partition: (Uuid(reader.fixed()?), reader.i32()?),
+    })
+}
+
+impl Snapshot {
+    pub(super) fn encode(&self, now_ms: i64) -> Bytes {
+        let mut writer = Writer::new(0, true);
+        writer.i32(self.number);
+        writer.i32(self.state_epoch);
+        writer.i32(self.leader_epoch);
+        writer.i64(self.progress.start());
+        // The times of creation and of the write.
+        writer.i64(now_ms);
+        writer.i64(now_ms);
+        writer.array(self.progress.batches().iter(), |writer, batch| {
+            writer.i64(batch.offsets.start);
+            writer.i64(batch.offsets.end - 1);
+            writer.raw(&[batch.state as u8]);
+            writer.raw(&batch.deliveries.to_be_bytes());
+            writer.end();
+        });
+        let complete = self.progress.complete_count();
+        writer.end_with_tag(complete != -1, |tag| tag.i32(complete));
+        writer.finish()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Decoded<Self> {
+        const INVALID: CorruptRecord = CorruptRecord("invalid state batch");
+        let (mut reader, _) = Reader::value(bytes, 0)?;
+        let (number, state_epoch, leader_epoch) = (reader.i32()?, reader.i32()?, reader.i32()?);
+        let (start, _created, _written) = (reader.i64()?, reader.i64()?, reader.i64()?);
+        let batches = reader.array(|reader| {
+            let (first, last) = (reader.i64()?, reader.i64()?);
+            let (state, deliveries) = (
+                i8::from_be_bytes(reader.fixed()?),
+                i16::from_be_bytes(reader.fixed()?),
+            );
+            reader.end()?;
+            StateBatch::new(first, last, state, deliveries).ok_or(INVALID)
+        })?;
+        reader.end()?;
+        let progress = Progress::new(start, batches).ok_or(INVALID)?;
+        Ok(Self {
+            number,
+            state_epoch,
+            leader_epoch,
+            progress,
+        })
+    }
+}

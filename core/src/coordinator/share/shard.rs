@@ -1,0 +1,353 @@
+//! The share partitions of one `__share_group_state` partition.
+
+use std::collections::BTreeMap;
+
+use super::{
+    records::{self, NO_LEADER, Snapshot},
+    wire::{self, Outcome},
+};
+use crate::{
+    config::Layers,
+    controller::image::Change,
+    coordinator::{
+        fan_out::{Order, Route},
+        partition_for,
+        shard::{Caller, CorruptRecord, Shard, ShardContext, ShardRecord},
+    },
+    event::Event,
+    planted::{Planted, PlantedSet},
+    protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
+    share::{PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
+    time::Instant,
+};
+
+type Effects = crate::coordinator::shard::Effects<std::convert::Infallible>;
+
+/// In a request, an epoch that is not checked.
+const ANY_EPOCH: i32 = -1;
+/// Bounds the state batches that one response copies.
+const RESPONSE_BATCHES_MAX: usize = 500_000;
+/// The estimated memory of a snapshot, apart from its group id and its batches.
+const SNAPSHOT_BYTES: usize = 192;
+/// Bounds the records of one request, each of which repeats the group id.
+const REQUEST_BYTES_MAX: usize = 32 << 20;
+
+#[derive(Debug)]
+pub(crate) struct StateShard {
+    snapshots: BTreeMap<ShareKey, Snapshot>,
+    /// The estimated memory of the snapshots.
+    bytes: usize,
+    /// No state is created once this broker's shards have this much.
+    max_bytes: usize,
+    planted: PlantedSet,
+}
+
+impl StateShard {
+    pub(super) fn progress(&self) -> impl Iterator<Item = (&ShareKey, &Progress)> {
+        self.snapshots
+            .iter()
+            .map(|(key, snapshot)| (key, &snapshot.progress))
+    }
+
+    fn execute(
+        &mut self,
+        context: &ShardContext<'_>,
+        key: ShareKey,
+        op: StateOp,
+        effects: &mut Effects,
+    ) -> Outcome {
+        let (topic, index) = key.partition;
+        if key.group.is_empty() || index < 0 {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let stored = self.snapshots.get(&key);
+        if stored.is_none() && matches!(op, StateOp::Read { .. } | StateOp::Write { .. }) {
+            return Err(ErrorCode::InvalidRequest);
+        }
+        let topic = context.image.topic_by_id(topic);
+        topic
+            .and_then(|topic| topic.partition(index))
+            .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        let is_read = matches!(op, StateOp::Read { .. });
+        let next = match (op, stored) {
+            (StateOp::Summarize, _) => return Ok(summary(stored)),
+            (StateOp::Delete, _) => {
+                effects.records.push(tombstone(&key));
+                self.set(key, None);
+                return Ok(StateResult::default());
+            }
+            (StateOp::Initialize { .. }, None)
+                if self.bytes + context.other_shards_bytes >= self.max_bytes =>
+            {
+                let message = "the share partitions of this broker have reached seedlog.group.state.max.bytes; delete unused groups or raise it".to_owned();
+                effects.events.push(Event::GroupWarning {
+                    group: key.group.to_string(),
+                    message,
+                });
+                return Err(ErrorCode::GroupMaxSizeReached);
+            }
+            (StateOp::Initialize { state_epoch, start }, _) => {
+                initialized(stored, state_epoch, start)?
+            }
+            (op, Some(stored)) => updated(stored, op, self.planted)?,
+            (op, None) => unreachable!("{op:?} needs a state"),
+        };
+        // Even an unchanged state is written: only a commit proves that this coordinator has no successor.
+        let next = Snapshot {
+            number: stored.map_or(0, |it| it.number.wrapping_add(1)),
+            ..next
+        };
+        let (encoded_key, value) = (
+            records::encode_key(&key),
+            next.encode(context.now.wall.as_millis()),
+        );
+        let (bytes, limit) = (encoded_key.len() + value.len(), context.max_record_bytes);
+        if bytes > limit {
+            let message = format!(
+                "cannot write {bytes} bytes: max.message.bytes of __share_group_state allows {limit}"
+            );
+            effects.events.push(Event::GroupWarning {
+                group: key.group.to_string(),
+                message,
+            });
+            return Err(ErrorCode::UnknownServerError);
+        }
+        effects.records.push(ShardRecord {
+            key: encoded_key,
+            value: Some(value),
+        });
+        let progress = if is_read {
+            next.progress.clone()
+        } else {
+            Progress::default()
+        };
+        let result = StateResult {
+            state_epoch: next.state_epoch,
+            progress,
+            ..StateResult::default()
+        };
+        self.set(key, Some(next));
+        Ok(result)
+    }
+
+    fn set(&mut self, key: ShareKey, snapshot: Option<Snapshot>) {
+        let bytes = |snapshot: &Snapshot| {
+            SNAPSHOT_BYTES + key.group.len() + size_of_val(snapshot.progress.batches())
+        };
+        self.bytes += snapshot.as_ref().map_or(0, bytes);
+        self.bytes -= self.snapshots.get(&key).map_or(0, bytes);
+        match snapshot {
+            Some(snapshot) => self.snapshots.insert(key, snapshot),
+            None => self.snapshots.remove(&key),
+        };
+    }
+
+    fn remove_deleted_topics(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        let deleted = self
+            .snapshots
+            .keys()
+            .filter(|key| context.image.topic_by_id(key.partition.0).is_none());
+        for key in deleted.cloned().collect::<Vec<ShareKey>>() {
+            effects.records.push(tombstone(&key));
+            self.set(key, None);
+        }
+    }
+}
+
+fn tombstone(key: &ShareKey) -> ShardRecord {
+    ShardRecord {
+        key: records::encode_key(key),
+        value: None,
+    }
+}
+
+fn summary(stored: Option<&Snapshot>) -> StateResult {
+    let none = Progress::default();
+    let progress = stored.map_or(&none, |it| &it.progress);
+    StateResult {
+        state_epoch: stored.map_or(0, |it| it.state_epoch),
+        leader_epoch: stored.map_or(0, |it| it.leader_epoch.max(0)),
+        complete_count: progress.complete_count(),
+        progress: Progress::at(progress.start()),
+    }
+}
+
+/// Kafka replaces the state in any case, so that a delayed duplicate moves a running group. Here it changes nothing.
+fn initialized(
+    stored: Option<&Snapshot>,
+    state_epoch: i32,
+    start: i64,
+) -> Result<Snapshot, ErrorCode> {
+    match stored {
+        Some(stored) if start == UNSET || state_epoch == stored.state_epoch => Ok(stored.clone()),
+        Some(stored) if state_epoch != ANY_EPOCH && state_epoch < stored.state_epoch => {
+            Err(ErrorCode::FencedStateEpoch)
+        }
+        _ => Ok(Snapshot {
+            number: 0,
+            state_epoch,
+            leader_epoch: NO_LEADER,
+            progress: Progress::at(start.max(UNSET)),
+        }),
+    }
+}
+
+fn updated(stored: &Snapshot, op: StateOp, planted: PlantedSet) -> Result<Snapshot, ErrorCode> {
+    match op {
+        StateOp::Read { leader_epoch, .. } if leader_epoch.0 == ANY_EPOCH => Ok(stored.clone()),
+        StateOp::Read { leader_epoch, .. } if leader_epoch.0 < stored.leader_epoch => {
+            Err(ErrorCode::FencedLeaderEpoch)
+        }
+        StateOp::Read {
+            leader_epoch,
+            epochs,
+        } => {
+            let mut next = Snapshot {
+                leader_epoch: leader_epoch.0,
+                ..stored.clone()
+            };
+            // The last leader knew no record of a later epoch, so its state at those offsets is that of truncated records.
+            let later = epochs
+                .iter()
+                .find(|(epoch, _)| epoch.0 > stored.leader_epoch);
+            if let Some((_, end)) =
+                later.filter(|(_, end)| stored.leader_epoch != NO_LEADER && *end >= 0)
+            {
+                next.progress.truncate(*end);
+            }
+            Ok(next)
+        }
+        // A leader must have read this very state.
+        StateOp::Write { leader_epoch, .. }
+            if ![ANY_EPOCH, stored.leader_epoch].contains(&leader_epoch.0) =>
+        {
+            Err(ErrorCode::FencedLeaderEpoch)
+        }
+        StateOp::Write { state_epoch, .. }
+            if ![ANY_EPOCH, stored.state_epoch].contains(&state_epoch) =>
+        {
+            Err(ErrorCode::FencedStateEpoch)
+        }
+        StateOp::Write { mut progress, .. } => {
+            if planted.has(Planted::B182) {
+                progress = Progress::at(progress.start());
+            }
+            Ok(Snapshot {
+                progress: stored.progress.merged(&progress),
+                ..*stored
+            })
+        }
+        other => unreachable!("{other:?} is no update"),
+    }
+}
+
+impl Shard for StateShard {
+    type Task = std::convert::Infallible;
+
+    fn route(request: &mut RequestBody, _version: i16, partitions: i32) -> Route {
+        let (group, ops) = wire::operations(request);
+        if ops.len().saturating_mul(SNAPSHOT_BYTES + group.len()) > REQUEST_BYTES_MAX {
+            return Route::Invalid(ErrorCode::InvalidRequest);
+        }
+        let shard_of = |group: &str, partition: PartitionId| {
+            partition_for(
+                &ShareKey {
+                    group: group.into(),
+                    partition,
+                }
+                .coordinator_key(),
+                partitions,
+            )
+        };
+        Route::Split(wire::split(request, shard_of), Order::default())
+    }
+
+    fn merge(whole: &mut ResponseBody, part: ResponseBody) {
+        wire::merge(whole, &part);
+    }
+
+    fn is_write(api: ApiKey) -> bool {
+        api != ApiKey::ReadShareGroupStateSummary
+    }
+
+    fn new(layers: Layers<'_>, _seed: [u8; 32], planted: PlantedSet) -> Self {
+        let max_bytes = layers
+            .broker_number("seedlog.group.state.max.bytes")
+            .and_then(|bytes| bytes.try_into().ok());
+        Self {
+            snapshots: BTreeMap::new(),
+            bytes: 0,
+            max_bytes: max_bytes.unwrap_or(usize::MAX),
+            planted,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), CorruptRecord> {
+        self.set(
+            records::decode_key(key)?,
+            value.map(Snapshot::decode).transpose()?,
+        );
+        Ok(())
+    }
+
+    fn on_loaded(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        self.remove_deleted_topics(context, effects);
+    }
+
+    fn handle(
+        &mut self,
+        context: &ShardContext<'_>,
+        caller: &Caller<'_>,
+        request: &RequestBody,
+        effects: &mut Effects,
+    ) {
+        let (group, ops) = wire::operations(request);
+        let mut batches = 0;
+        let mut execute = |partition: PartitionId, op: Option<StateOp>| {
+            let key = ShareKey {
+                group: group.clone(),
+                partition,
+            };
+            if batches > RESPONSE_BATCHES_MAX {
+                return Err(ErrorCode::CoordinatorLoadInProgress);
+            }
+            batches += self
+                .snapshots
+                .get(&key)
+                .map_or(0, |it| it.progress.batches().len());
+            self.execute(context, key, op.ok_or(ErrorCode::InvalidRequest)?, effects)
+        };
+        let outcomes: Vec<_> = ops
+            .into_iter()
+            .map(|(partition, op)| (partition, execute(partition, op)))
+            .collect();
+        effects
+            .responses
+            .push((caller.token, wire::response(request.api(), &outcomes)));
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        None
+    }
+
+    fn on_timeout(&mut self, _: &ShardContext<'_>, _: &mut Effects) {}
+
+    fn on_metadata(
+        &mut self,
+        context: &ShardContext<'_>,
+        change: Option<&Change>,
+        effects: &mut Effects,
+    ) {
+        if matches!(change, None | Some(Change::TopicRemoved(_))) {
+            self.remove_deleted_topics(context, effects);
+        }
+    }
+
+    fn error_response(request: &RequestBody, _version: i16, error: ErrorCode) -> ResponseBody {
+        wire::error_response(request, error)
+    }
+}

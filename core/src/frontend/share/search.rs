@@ -1,0 +1,461 @@
+//! The fetching part of a ShareFetch: reads the session's partitions in rounds, and reserves their available records.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use super::{
+    partition::Wait,
+    request::{Delivery, Results},
+    table::{FIRST_READ, Table},
+};
+use crate::{
+    batch::{BatchHeader, BatchIter},
+    frontend::Services,
+    ids::Offset,
+    log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
+    protocol::ErrorCode,
+    replication::Partition,
+    share::{Claim, ShareKey, ShareSettings, Window},
+    storage::Part,
+    time::Instant,
+};
+
+/// A read is sized for the records that are wanted, within these bounds.
+const READ_BYTES: std::ops::RangeInclusive<usize> = 4 << 10..=1 << 20;
+/// The most disk reads of share fetches at once.
+const DISK_READS_MAX: usize = 16;
+
+/// Bounds the memory of disk reads, and of the records that wait for the share coordinator.
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    /// The share partitions with a disk read in flight. An entry outlives its fetch, as the buffer does.
+    reading: BTreeSet<u64>,
+    held_bytes: usize,
+    limit: usize,
+    /// The share partitions that a fetch has passed over for lack of memory.
+    starved: BTreeSet<u64>,
+}
+
+impl Memory {
+    pub(super) const fn set_limit(&mut self, bytes: usize) {
+        self.limit = bytes;
+    }
+
+    fn has_room(&self) -> bool {
+        self.reading.len() < DISK_READS_MAX && self.held_bytes <= self.limit
+    }
+
+    /// Frees a response's records, or the buffer of a share partition's read.
+    pub(super) fn free(&mut self, table: &mut Table, bytes: usize, read: Option<u64>) {
+        self.held_bytes -= bytes;
+        read.map(|id| self.reading.remove(&id));
+        if self.has_room() {
+            std::mem::take(&mut self.starved)
+                .into_iter()
+                .for_each(|id| _ = table.change(id));
+        }
+    }
+}
+
+/// What a search borrows for one step.
+pub(super) struct Context<'a, 'broker> {
+    pub(super) services: &'a mut Services<'broker>,
+    pub(super) table: &'a mut Table,
+    pub(super) memory: &'a mut Memory,
+    pub(super) results: &'a mut Results,
+    pub(super) settings: ShareSettings,
+}
+
+/// What a request asks of its search.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Limits {
+    pub(super) deadline: Instant,
+    pub(super) min_bytes: usize,
+    pub(super) max_bytes: usize,
+    pub(super) max_records: i64,
+    /// `max_records` also holds within a batch.
+    pub(super) is_exact: bool,
+}
+
+#[derive(Debug)]
+struct Target {
+    key: ShareKey,
+    /// The share partition that lists this fetch.
+    id: Option<u64>,
+    /// The offset and limit of a read that gave too little, and its size. Reading again is futile until they change.
+    futile: Option<((Offset, Offset), usize)>,
+}
+
+/// The visit of one target within a round.
+#[derive(Debug)]
+struct Visit {
+    /// The end of the batches that were examined.
+    from: Offset,
+    /// The offset and limit of the last read.
+    read: (Offset, Offset),
+    claim: Claim,
+}
+
+#[derive(Debug)]
+pub(super) struct Search {
+    fetch: u64,
+    /// What is left of them.
+    limits: Limits,
+    targets: Vec<Target>,
+    next: usize,
+    /// Set while a disk read is in flight.
+    visit: Option<Visit>,
+    has_records: bool,
+    is_last_round: bool,
+}
+
+impl Search {
+    pub(super) fn new(fetch: u64, keys: impl Iterator<Item = ShareKey>, limits: Limits) -> Self {
+        let targets = keys
+            .map(|key| Target {
+                key,
+                id: None,
+                futile: None,
+            })
+            .collect();
+        Self {
+            fetch,
+            limits,
+            targets,
+            next: 0,
+            visit: None,
+            has_records: false,
+            is_last_round: false,
+        }
+    }
+
+    pub(super) const fn deadline(&self) -> Instant {
+        self.limits.deadline
+    }
+
+    /// Returns whether no round is in progress.
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.visit.is_none()
+    }
+
+    /// Makes the next round the last, and lets it take whatever there is.
+    pub(super) fn hurry(&mut self) {
+        self.is_last_round = true;
+        self.drop_min_bytes();
+    }
+
+    fn drop_min_bytes(&mut self) {
+        if std::mem::take(&mut self.limits.min_bytes) > 1 {
+            self.targets
+                .iter_mut()
+                .for_each(|target| target.futile = None);
+        }
+    }
+
+    /// Removes the fetch from its share partitions.
+    pub(super) fn end(self, table: &mut Table, now: Instant) {
+        for id in self.targets.iter().filter_map(|target| target.id) {
+            if let Some(partition) = table.get_mut(id) {
+                partition.fetches.remove(&self.fetch);
+                partition.used_at = now;
+            }
+        }
+    }
+
+    /// Starts a round, unless one waits for the disk. Returns whether the search is over.
+    pub(super) fn run(&mut self, cx: &mut Context<'_, '_>) -> bool {
+        if self.visit.is_some() {
+            return false;
+        }
+        self.next = 0;
+        self.resume(cx, None)
+    }
+
+    /// Continues the round with the result of its disk read; `None` if the share partition was dropped.
+    pub(super) fn on_read(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        result: Option<Result<FetchSlice, ReadError>>,
+    ) -> bool {
+        let mut visit = self.visit.take().expect("the fetch waits for a read");
+        if result.is_some_and(|result| self.take(cx, &mut visit, result)) {
+            return self.resume(cx, Some(visit));
+        }
+        self.finish_visit(cx, &visit);
+        self.resume(cx, None)
+    }
+
+    fn resume(&mut self, cx: &mut Context<'_, '_>, mut started: Option<Visit>) -> bool {
+        while started.is_some()
+            || (self.next < self.targets.len()
+                && self.limits.max_records > 0
+                && self.limits.max_bytes > 0)
+        {
+            let claim = || Claim::new(self.fetch, self.limits.max_records, self.limits.is_exact);
+            let mut visit = started.take().unwrap_or_else(|| Visit {
+                from: 0,
+                read: (0, 0),
+                claim: claim(),
+            });
+            while let Some(outcome) = self.read(cx, &mut visit) {
+                let result = match outcome {
+                    ReadOutcome::Pending => {
+                        self.visit = Some(visit);
+                        return false;
+                    }
+                    ReadOutcome::Ready(slice) => Ok(slice),
+                    ReadOutcome::Failed(error) => Err(error),
+                };
+                if !self.take(cx, &mut visit, result) {
+                    break;
+                }
+            }
+            self.finish_visit(cx, &visit);
+        }
+        let gathered: usize = self
+            .targets
+            .iter()
+            .filter_map(|target| Some(target.futile?.1))
+            .sum();
+        if self.limits.min_bytes > 1 && gathered >= self.limits.min_bytes && !self.has_records {
+            self.drop_min_bytes();
+            return self.run(cx);
+        }
+        // A member should move to a new leader at once. Other errors may last, and must not end every wait.
+        let errors = || {
+            self.targets
+                .iter()
+                .map(|target| cx.results.error(target.key.partition))
+        };
+        let has_failed = errors().any(|error| error == Some(ErrorCode::NotLeaderOrFollower))
+            || errors().all(|error| error.is_some());
+        self.has_records || self.is_last_round || (has_failed && !self.targets.is_empty())
+    }
+
+    fn finish_visit(&mut self, cx: &mut Context<'_, '_>, visit: &Visit) {
+        let acquired = visit.claim.acquired();
+        if !acquired.is_empty() {
+            let partition = self.targets[self.next].key.partition;
+            let delivery = cx.results.delivery(partition).expect("records were added");
+            delivery.acquired = acquired.to_vec();
+            self.limits.max_records -= acquired
+                .iter()
+                .map(|(offsets, _)| offsets.end - offsets.start)
+                .sum::<i64>();
+        }
+        self.next += 1;
+    }
+
+    /// Starts the next read of the current target; `None` if it has nothing for this fetch now.
+    fn read(&mut self, cx: &mut Context<'_, '_>, visit: &mut Visit) -> Option<ReadOutcome> {
+        let target = &mut self.targets[self.next];
+        let name = target.key.partition;
+        if cx.results.error(name).is_some() {
+            return None;
+        }
+        let id = match cx.table.load(cx.services, &target.key) {
+            // A visit ends with its share partition.
+            Ok(id) => id.filter(|_| visit.from == 0 || id == target.id)?,
+            Err(error) => {
+                cx.results.fail(name, error);
+                return None;
+            }
+        };
+        target.id = Some(id);
+        let partition = cx.table.get_mut(id)?;
+        partition.fetches.insert(self.fetch);
+        let replica = cx.services.partitions.get(partition.slot)?;
+        visit.read = partition.readable(replica, visit.from, &cx.settings)?;
+        if target.futile.is_some_and(|(read, _)| read == visit.read) {
+            return None;
+        }
+        if !cx.memory.has_room() {
+            cx.memory.starved.insert(id);
+            return None;
+        }
+        let records = visit.claim.left().min(cx.settings.max_locks);
+        let wanted = usize::try_from(records)
+            .unwrap_or(0)
+            .saturating_mul(partition.record_bytes + partition.record_bytes / 4);
+        let max_bytes = wanted
+            .max(self.limits.min_bytes)
+            .clamp(*READ_BYTES.start(), *READ_BYTES.end())
+            .min(self.limits.max_bytes);
+        let request = ReadRequest {
+            offset: visit.read.0,
+            max_bytes: u32::try_from(max_bytes).expect("it was clamped"),
+            min_one_batch: true,
+            limit: visit.read.1,
+            // With nothing settled, the log returns bytes and never a file range.
+            settled: 0,
+            id: ReadId(FIRST_READ + id),
+        };
+        let (partitions, mut context) = cx.services.partitions();
+        let outcome = partitions.read(&mut context, partition.slot, request)?;
+        if matches!(outcome, ReadOutcome::Pending) {
+            partition.reader = Some(self.fetch);
+            cx.memory.reading.insert(id);
+        }
+        Some(outcome)
+    }
+
+    /// Reserves records from a read; returns whether the visit goes on.
+    fn take(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        visit: &mut Visit,
+        result: Result<FetchSlice, ReadError>,
+    ) -> bool {
+        let target = &mut self.targets[self.next];
+        let (name, id) = (
+            target.key.partition,
+            target.id.expect("the target was read"),
+        );
+        let slice = match result {
+            Ok(slice) => slice,
+            Err(error) => {
+                match error {
+                    // The log start has moved, and the window follows.
+                    ReadError::OutOfRange { .. } => _ = cx.table.change(id),
+                    ReadError::NotOpen => cx.results.fail(name, ErrorCode::NotLeaderOrFollower),
+                    ReadError::Offline | ReadError::Unreadable => {
+                        cx.results.fail(name, ErrorCode::KafkaStorageError)
+                    }
+                }
+                target.futile = Some((visit.read, 0));
+                return false;
+            }
+        };
+        let is_too_small = !self.has_records
+            && slice.size < self.limits.min_bytes
+            && slice.next_offset >= visit.read.1;
+        // Only the first batch of a response may exceed its size.
+        let is_too_large = self.has_records && slice.size > self.limits.max_bytes;
+        if slice.size == 0 || is_too_small || is_too_large {
+            target.futile = Some((visit.read, slice.size));
+            return false;
+        }
+        let Some(partition) = cx.table.change(id) else {
+            return false;
+        };
+        // The log forgets the aborted transactions below its start.
+        let replica = cx
+            .services
+            .partitions
+            .get(partition.slot)
+            .filter(|replica| {
+                replica.leader_epoch() == Some(partition.leader_epoch)
+                    && replica.log().is_open()
+                    && replica.log().start() <= visit.read.0
+            });
+        let Some(replica) = replica else {
+            return false;
+        };
+        let records = usize::try_from(slice.next_offset - slice.base_offset).unwrap_or(1);
+        partition.record_bytes = slice.size.div_ceil(records.max(1));
+        let aborted = Aborted::of(replica, &slice, &cx.settings);
+        let window = partition
+            .window_mut()
+            .expect("only an active share partition is read");
+        let bytes = contiguous(&slice);
+        let batches = reserve(window, &bytes, visit, &aborted, &cx.settings);
+        window.normalize();
+        let waiter = (!batches.is_empty()).then_some((self.fetch, Wait::Delivery));
+        partition.write(waiter);
+        if waiter.is_some() {
+            let size: usize = batches.iter().map(|batch| batch.len()).sum();
+            let delivery: &mut Delivery = cx.results.deliver(name, id);
+            delivery.records.reserve(size);
+            batches
+                .iter()
+                .for_each(|batch| delivery.records.extend_from_slice(batch));
+            cx.memory.held_bytes += size;
+            self.limits.max_bytes = self.limits.max_bytes.saturating_sub(size);
+            self.has_records = true;
+        }
+        if visit.from <= visit.read.0 {
+            target.futile = Some((visit.read, 0));
+        }
+        visit.from > visit.read.0 && !visit.claim.is_full() && self.limits.max_bytes > 0
+    }
+}
+
+/// Reserves the available records of the batches in `bytes`, and returns the batches that have any.
+fn reserve<'a>(
+    window: &mut Window,
+    bytes: &'a [u8],
+    visit: &mut Visit,
+    aborted: &Aborted,
+    settings: &ShareSettings,
+) -> Vec<&'a [u8]> {
+    let mut batches = Vec::new();
+    // Records below the read may have become available meanwhile. They are no gap.
+    visit.from = visit.read.0;
+    for batch in BatchIter::new(bytes, 0).map_while(Result::ok) {
+        let header = batch.header();
+        let next = window
+            .next_available(visit.from, settings)
+            .filter(|_| !visit.claim.is_full());
+        let Some((first, end)) = next.zip(header.next_offset()) else {
+            break;
+        };
+        if header.count() == 0 || header.attributes().is_control() || aborted.contains(header) {
+            window.skip(first..end.max(first));
+        } else {
+            // Compaction has removed the records before the batch.
+            window.skip(first..header.base_offset().max(first));
+            if window.reserve(
+                first.max(header.base_offset())..end,
+                &mut visit.claim,
+                settings,
+            ) {
+                batches.push(batch.bytes());
+            }
+        }
+        visit.from = end;
+    }
+    batches
+}
+
+/// The tail cache may return a batch's header and records as separate parts.
+fn contiguous(slice: &FetchSlice) -> Cow<'_, [u8]> {
+    let parts = slice.parts.iter().map(|part| match part {
+        Part::Bytes(bytes) => &bytes[..],
+        Part::File(_) => unreachable!("unsettled records are returned as bytes"),
+    });
+    match parts.collect::<Vec<&[u8]>>()[..] {
+        [only] => Cow::Borrowed(only),
+        ref parts => Cow::Owned(parts.concat()),
+    }
+}
+
+/// The first offsets of the aborted transactions that a group skips, by producer and marker offset.
+struct Aborted(BTreeMap<(i64, Offset), Offset>);
+
+impl Aborted {
+    fn of(replica: &Partition, slice: &FetchSlice, settings: &ShareSettings) -> Self {
+        let aborted = settings.is_read_committed.then(|| {
+            replica
+                .log()
+                .aborted_transactions(slice.base_offset, slice.next_offset)
+        });
+        Self(
+            aborted
+                .into_iter()
+                .flatten()
+                .map(|it| ((it.producer_id, it.last_offset), it.first_offset))
+                .collect(),
+        )
+    }
+
+    fn contains(&self, header: BatchHeader<'_>) -> bool {
+        let (producer, base) = (header.producer_id(), header.base_offset());
+        let next = self
+            .0
+            .range((producer, base)..=(producer, Offset::MAX))
+            .next();
+        header.attributes().is_transactional() && next.is_some_and(|(_, first)| *first <= base)
+    }
+}

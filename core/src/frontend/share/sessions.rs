@@ -1,0 +1,148 @@
+//! Share sessions: the partitions that each member fetches from this broker. A session ends with the connection that opened it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use crate::{ids::ConnectionId, protocol::ErrorCode, share::PartitionId};
+
+pub(super) const OPENING_EPOCH: i32 = 0;
+pub(super) const CLOSING_EPOCH: i32 = -1;
+/// The partitions of all sessions together.
+pub(super) const PARTITIONS_MAX: usize = 1_000_000;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct SessionKey {
+    pub(super) group: Arc<str>,
+    pub(super) member: Arc<str>,
+}
+
+#[derive(Debug)]
+struct Session {
+    /// Tells it from an earlier session of the member.
+    id: u64,
+    next_epoch: i32,
+    connection: ConnectionId,
+    partitions: BTreeSet<PartitionId>,
+}
+
+#[derive(Debug)]
+pub(super) struct Sessions {
+    limit: usize,
+    by_key: BTreeMap<SessionKey, Session>,
+    by_connection: BTreeMap<ConnectionId, BTreeSet<SessionKey>>,
+    partitions: usize,
+    last_id: u64,
+}
+
+impl Sessions {
+    pub(super) const fn new(limit: usize) -> Self {
+        Self {
+            limit,
+            by_key: BTreeMap::new(),
+            by_connection: BTreeMap::new(),
+            partitions: 0,
+            last_id: 0,
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.by_key.len()
+    }
+
+    pub(super) fn id(&self, key: &SessionKey) -> Option<u64> {
+        self.by_key.get(key).map(|session| session.id)
+    }
+
+    pub(super) fn partitions(&self, key: &SessionKey) -> Vec<PartitionId> {
+        self.by_key.get(key).map_or_else(Vec::new, |session| {
+            session.partitions.iter().copied().collect()
+        })
+    }
+
+    /// Replaces the member's session with an empty one.
+    pub(super) fn open(
+        &mut self,
+        key: &SessionKey,
+        connection: ConnectionId,
+    ) -> Result<(), ErrorCode> {
+        self.close(key);
+        if self.len() >= self.limit {
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        self.last_id += 1;
+        let session = Session {
+            id: self.last_id,
+            next_epoch: 1,
+            connection,
+            partitions: BTreeSet::new(),
+        };
+        self.by_key.insert(key.clone(), session);
+        self.by_connection
+            .entry(connection)
+            .or_default()
+            .insert(key.clone());
+        Ok(())
+    }
+
+    /// Checks the epoch of a request in an open session.
+    pub(super) fn advance(&mut self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
+        if epoch == OPENING_EPOCH {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        let session = self
+            .by_key
+            .get_mut(key)
+            .ok_or(ErrorCode::ShareSessionNotFound)?;
+        if epoch == session.next_epoch {
+            session.next_epoch = epoch.checked_add(1).unwrap_or(1);
+        } else if epoch != CLOSING_EPOCH {
+            return Err(ErrorCode::InvalidShareSessionEpoch);
+        }
+        Ok(())
+    }
+
+    /// Changes the partitions of an open session, and returns the new ones. Over the limit, the session ends.
+    pub(super) fn update(
+        &mut self,
+        key: &SessionKey,
+        named: impl Iterator<Item = PartitionId>,
+        forgotten: impl Iterator<Item = PartitionId>,
+    ) -> Result<Vec<PartitionId>, ErrorCode> {
+        let session = self.by_key.get_mut(key).expect("the session is open");
+        let others = self.partitions - session.partitions.len();
+        let added = named
+            .filter(|partition| session.partitions.insert(*partition))
+            .take(PARTITIONS_MAX + 1)
+            .collect();
+        forgotten.for_each(|partition| _ = session.partitions.remove(&partition));
+        self.partitions = others + session.partitions.len();
+        if self.partitions > PARTITIONS_MAX {
+            self.close(key);
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        Ok(added)
+    }
+
+    /// Ends a session and returns its partitions.
+    pub(super) fn close(&mut self, key: &SessionKey) -> BTreeSet<PartitionId> {
+        let Some(session) = self.by_key.remove(key) else {
+            return BTreeSet::new();
+        };
+        let keys = self
+            .by_connection
+            .get_mut(&session.connection)
+            .expect("sessions are indexed");
+        keys.remove(key);
+        if keys.is_empty() {
+            self.by_connection.remove(&session.connection);
+        }
+        self.partitions -= session.partitions.len();
+        session.partitions
+    }
+
+    pub(super) fn first_of(&self, connection: ConnectionId) -> Option<SessionKey> {
+        self.by_connection.get(&connection)?.first().cloned()
+    }
+}

@@ -1,0 +1,83 @@
+//! The state of one share group on one partition (KIP-932).
+//!
+//! | module | job |
+//! | --- | --- |
+//! | `window` | the records in flight on the partition's leader, with their locks |
+//! | `progress` | the part of that which the share coordinator stores |
+//! | `settings` | the group configs that a leader applies |
+
+mod progress;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod totals;
+mod window;
+
+use std::sync::Arc;
+
+pub use self::totals::ShareTotals;
+pub(crate) use self::{
+    progress::{DeliveryState, Progress, StateBatch, UNSET},
+    settings::{ShareDefaults, ShareSettings},
+    window::{Acknowledgement, Acquired, Claim, Window},
+};
+use crate::ids::{Epoch, Offset, Uuid};
+
+/// The start offset with which [`StateOp::Initialize`] replaces a state by one without a start offset.
+pub(crate) const RESET: Offset = -2;
+
+/// A topic id and a partition index.
+pub(crate) type PartitionId = (Uuid, i32);
+
+/// Kafka counts UTF-16 units.
+pub(crate) fn is_valid_member_id(id: &str) -> bool {
+    (1..=36).contains(&id.encode_utf16().take(37).count())
+}
+
+/// A share partition: a group's view of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ShareKey {
+    pub(crate) group: Arc<str>,
+    pub(crate) partition: PartitionId,
+}
+
+impl ShareKey {
+    /// Returns the key that selects the share coordinator, as Kafka spells it.
+    pub(crate) fn coordinator_key(&self) -> String {
+        format!("{}:{}:{}", self.group, self.partition.0, self.partition.1)
+    }
+}
+
+/// A request about one share partition.
+#[derive(Clone, Debug)]
+pub(crate) enum StateOp {
+    /// Creates the state. A start offset other than [`UNSET`] replaces that of an earlier state epoch.
+    Initialize {
+        state_epoch: i32,
+        start: Offset,
+    },
+    /// Reads the state and fences earlier leaders. `epochs` is the tail of the leader's epoch cache.
+    Read {
+        leader_epoch: Epoch,
+        epochs: Vec<(Epoch, Offset)>,
+    },
+    /// Merges `progress` into the state.
+    Write {
+        state_epoch: i32,
+        leader_epoch: Epoch,
+        progress: Progress,
+    },
+    Delete,
+    Summarize,
+    /// Goes to the partition's leader, and returns its high watermark as the start offset.
+    ListEnd,
+}
+
+/// The result of a [`StateOp`]. The fields that its response lacks have their defaults.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StateResult {
+    pub(crate) state_epoch: i32,
+    pub(crate) leader_epoch: i32,
+    pub(crate) complete_count: i32,
+    pub(crate) progress: Progress,
+}

@@ -1,0 +1,481 @@
+//! The records in flight of one share partition, as ranges of offsets with the same state.
+//!
+//! ```text
+//! available -> reserved -> acquired -> acknowledged | archived
+//!     ^-----------'-----------'
+//! ```
+//!
+//! A fetch reserves records while it waits for the share coordinator. Their locks start when its response is sent.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use super::{DeliveryState, Progress, ShareSettings, StateBatch};
+use crate::{ids::Offset, protocol::ErrorCode, time::Instant};
+
+/// A batch is acquired whole even beyond `share.partition.max.record.locks`, but only up to this window. It keeps the stored
+/// state below 400 kB.
+const RECORDS_MAX: i64 = 20_000;
+
+const GAP: i8 = 0;
+const ACCEPT: i8 = 1;
+const RELEASE: i8 = 2;
+const REJECT: i8 = 3;
+const RENEW: i8 = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    Available,
+    /// By the fetch with this id.
+    Reserved(u64),
+    Acquired {
+        member: Arc<str>,
+        until: Instant,
+    },
+    Acknowledged,
+    Archived,
+}
+
+#[derive(Clone, Debug)]
+struct Span {
+    end: Offset,
+    state: State,
+    /// Excludes a delivery that is only reserved.
+    deliveries: i16,
+}
+
+impl Span {
+    fn release(&mut self, settings: &ShareSettings) {
+        self.state = if self.deliveries >= settings.delivery_limit {
+            State::Archived
+        } else {
+            State::Available
+        };
+    }
+
+    fn is_held_by(&self, holder: &str) -> bool {
+        matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
+    }
+}
+
+/// Offsets that a fetch has reserved, and the number of this delivery.
+pub(crate) type Acquired = (Range<Offset>, i16);
+
+/// What one fetch may still reserve in one partition.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    fetch: u64,
+    left: i64,
+    /// `left` also holds within a batch.
+    is_exact: bool,
+    /// The delivery count of the suspect records that this claim is limited to.
+    suspects: Option<i16>,
+    acquired: Vec<Acquired>,
+}
+
+impl Claim {
+    pub(crate) const fn new(fetch: u64, max_records: i64, is_exact: bool) -> Self {
+        Self {
+            fetch,
+            left: max_records,
+            is_exact,
+            suspects: None,
+            acquired: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn left(&self) -> i64 {
+        self.left
+    }
+
+    pub(crate) const fn is_full(&self) -> bool {
+        self.left <= 0
+    }
+
+    pub(crate) fn acquired(&self) -> &[Acquired] {
+        &self.acquired
+    }
+
+    /// Delivers records that have failed often in ever smaller groups, and alone for the last time. A record that crashes its
+    /// consumer then takes no others with it. Returns whether records with this count may join the claim.
+    fn admits(&mut self, deliveries: i16, len: i64, limit: i16) -> bool {
+        let threshold = ((limit + 1) / 2).max(2);
+        if self.suspects.is_none() && deliveries >= threshold && self.acquired.is_empty() {
+            let is_last = deliveries >= limit - 1;
+            let most = if is_last {
+                1
+            } else {
+                (len >> (deliveries - threshold + 1)).max(1)
+            };
+            (self.left, self.is_exact, self.suspects) =
+                (self.left.min(most), true, Some(deliveries));
+        }
+        self.suspects
+            .map_or(deliveries < threshold, |count| count == deliveries)
+    }
+
+    fn add(&mut self, offsets: Range<Offset>, delivery: i16) {
+        self.left -= offsets.end - offsets.start;
+        match self.acquired.last_mut() {
+            Some((last, count)) if last.end == offsets.start && *count == delivery => {
+                last.end = offsets.end
+            }
+            _ => self.acquired.push((offsets, delivery)),
+        }
+    }
+}
+
+/// An acknowledgement batch of a request, with one type for all its offsets or one for each.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Acknowledgement<'request> {
+    pub(crate) first: Offset,
+    pub(crate) last: Offset,
+    pub(crate) types: &'request [i8],
+}
+
+impl Acknowledgement<'_> {
+    /// Checks the rules that depend on the request alone.
+    pub(crate) fn are_valid(batches: &[Self], is_renewal: bool) -> bool {
+        let highest = if is_renewal { RENEW } else { REJECT };
+        let is_valid = |batch: &Self| {
+            (0..=batch.last).contains(&batch.first)
+                && batch.last < Offset::MAX
+                && (batch.types.len() == 1
+                    || usize::try_from(batch.last - batch.first + 1) == Ok(batch.types.len()))
+                && batch
+                    .types
+                    .iter()
+                    .all(|kind| (GAP..=highest).contains(kind))
+        };
+        batches.iter().all(is_valid) && batches.is_sorted_by(|a, b| a.last < b.first)
+    }
+
+    /// Iterates over the ranges of offsets with the same type.
+    pub(crate) fn runs(self) -> impl Iterator<Item = (Range<Offset>, i8)> {
+        let mut next = self.first;
+        self.types.chunk_by(i8::eq).map(move |run| {
+            let first = next;
+            next = if self.types.len() == 1 {
+                self.last + 1
+            } else {
+                first + run.len() as Offset
+            };
+            (first..next, run[0])
+        })
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Window {
+    start: Offset,
+    /// By first offset, without gaps from `start` on.
+    spans: BTreeMap<Offset, Span>,
+}
+
+impl Window {
+    pub(crate) fn new(progress: &Progress) -> Self {
+        let mut window = Self {
+            start: progress.start(),
+            spans: BTreeMap::new(),
+        };
+        for batch in progress.batches() {
+            window.extend_to(batch.offsets.start);
+            let state = match batch.state {
+                DeliveryState::Available => State::Available,
+                DeliveryState::Acknowledged => State::Acknowledged,
+                DeliveryState::Archived => State::Archived,
+            };
+            let span = Span {
+                end: batch.offsets.end,
+                state,
+                deliveries: batch.deliveries,
+            };
+            window.spans.insert(batch.offsets.start, span);
+        }
+        window.normalize();
+        window
+    }
+
+    /// Returns the state to store. As in Kafka, a delivery counts only once its lock has ended, so the failure of a broker uses
+    /// up no attempt.
+    pub(crate) fn progress(&self) -> Progress {
+        let mut progress = Progress::at(self.start);
+        for (first, span) in &self.spans {
+            let (state, deliveries) = match span.state {
+                State::Available | State::Reserved(_) => {
+                    (DeliveryState::Available, span.deliveries)
+                }
+                State::Acquired { .. } => (DeliveryState::Available, span.deliveries - 1),
+                State::Acknowledged => (DeliveryState::Acknowledged, span.deliveries),
+                State::Archived => (DeliveryState::Archived, span.deliveries),
+            };
+            if state != DeliveryState::Available || deliveries > 0 {
+                progress.push(StateBatch {
+                    offsets: *first..span.end,
+                    state,
+                    deliveries,
+                });
+            }
+        }
+        progress
+    }
+
+    fn end(&self) -> Offset {
+        self.spans
+            .last_key_value()
+            .map_or(self.start, |(_, span)| span.end)
+    }
+
+    /// Counts the records that are reserved or acquired.
+    pub(crate) fn locked(&self) -> i64 {
+        let spans = self.spans.iter();
+        let locked = spans
+            .filter(|(_, span)| matches!(span.state, State::Reserved(_) | State::Acquired { .. }));
+        locked.map(|(first, span)| span.end - first).sum()
+    }
+
+    /// Returns when the first lock expires.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let expiry = |span: &Span| match span.state {
+            State::Acquired { until, .. } => Some(until),
+            _ => None,
+        };
+        self.spans.values().filter_map(expiry).min()
+    }
+
+    /// Returns the first offset from `from` on that may be acquired.
+    pub(crate) fn next_available(&self, from: Offset, settings: &ShareSettings) -> Option<Offset> {
+        let (from, end) = (from.max(self.start), self.end());
+        let mut spans = self.spans_in(from..end);
+        let available = spans.find(|(_, span)| span.state == State::Available);
+        let has_room = from <= end && end - self.start < settings.max_locks;
+        available
+            .map(|(first, _)| from.max(*first))
+            .or_else(|| has_room.then_some(end))
+    }
+
+    /// Reserves the available records of a batch, as far as the claim allows. Returns whether there were any.
+    pub(crate) fn reserve(
+        &mut self,
+        batch: Range<Offset>,
+        claim: &mut Claim,
+        settings: &ShareSettings,
+    ) -> bool {
+        let mut from = batch.start;
+        let mut has_reserved = false;
+        while let Some(first) = self
+            .next_available(from, settings)
+            .filter(|first| *first < batch.end)
+        {
+            let room = if claim.is_exact {
+                settings.max_locks
+            } else {
+                RECORDS_MAX
+            };
+            let span = self.spans_in(first..first + 1).next();
+            let (end, deliveries) = span
+                .map_or((self.start.saturating_add(room), 0), |(_, span)| {
+                    (span.end, span.deliveries)
+                });
+            if (claim.is_exact && claim.is_full())
+                || !claim.admits(deliveries, end - first, settings.delivery_limit)
+            {
+                claim.left = 0;
+                break;
+            }
+            from = end.min(batch.end);
+            if claim.is_exact {
+                from = from.min(first + claim.left);
+            }
+            self.extend_to(from);
+            self.update(first..from, |span| {
+                span.state = State::Reserved(claim.fetch)
+            });
+            claim.add(first..from, deliveries.saturating_add(1));
+            has_reserved = true;
+        }
+        has_reserved
+    }
+
+    /// Archives the available offsets of a range that has no record to deliver. It must not start above the window's end.
+    pub(crate) fn skip(&mut self, offsets: Range<Offset>) {
+        assert!(
+            offsets.start <= self.end(),
+            "a skip leaves no record behind"
+        );
+        self.extend_to(offsets.end);
+        self.update(offsets, |span| {
+            if span.state == State::Available {
+                span.state = State::Archived;
+            }
+        });
+    }
+
+    /// Starts the locks of a fetch whose response is sent.
+    pub(crate) fn lock(&mut self, fetch: u64, member: &Arc<str>, until: Instant) {
+        self.update_all(
+            |span| span.state == State::Reserved(fetch),
+            |span| {
+                span.state = State::Acquired {
+                    member: Arc::clone(member),
+                    until,
+                };
+                span.deliveries = span.deliveries.saturating_add(1);
+            },
+        );
+    }
+
+    /// Frees the records of a fetch that will not deliver them.
+    pub(crate) fn cancel(&mut self, fetch: u64) {
+        self.update_all(
+            |span| span.state == State::Reserved(fetch),
+            |span| span.state = State::Available,
+        );
+    }
+
+    /// Releases a member's records; returns whether it had any.
+    pub(crate) fn release(&mut self, member: &str, settings: &ShareSettings) -> bool {
+        self.update_all(
+            |span| span.is_held_by(member),
+            |span| span.release(settings),
+        )
+    }
+
+    /// Releases the records whose locks have expired; returns whether there were any.
+    pub(crate) fn expire(&mut self, now: Instant, settings: &ShareSettings) -> bool {
+        let is_expired =
+            |span: &Span| matches!(span.state, State::Acquired { until, .. } if until <= now);
+        self.update_all(is_expired, |span| span.release(settings))
+    }
+
+    /// Applies all of a member's valid acknowledgements, or none. Those below the start offset are ignored.
+    pub(crate) fn acknowledge(
+        &mut self,
+        member: &Arc<str>,
+        batches: &[Acknowledgement<'_>],
+        now: Instant,
+        settings: &ShareSettings,
+    ) -> Result<(), (ErrorCode, &'static str)> {
+        for batch in batches.iter().filter(|batch| batch.last >= self.start) {
+            if batch.last >= self.end() && !self.spans.is_empty() {
+                return Err((
+                    ErrorCode::InvalidRequest,
+                    "The offsets are above all acquired records.",
+                ));
+            }
+            let mut spans = self.spans_in(batch.first..batch.last + 1);
+            if self.spans.is_empty() || !spans.all(|(_, span)| span.is_held_by(member)) {
+                return Err((
+                    ErrorCode::InvalidRecordState,
+                    "The member does not hold these records; their locks may have expired.",
+                ));
+            }
+            if !settings.may_renew && batch.types.contains(&RENEW) {
+                return Err((
+                    ErrorCode::InvalidRecordState,
+                    "share.renew.acknowledge.enable is false for this group.",
+                ));
+            }
+        }
+        let until = settings.lock_expiry(now);
+        for (offsets, kind) in batches.iter().flat_map(|batch| batch.runs()) {
+            self.update(offsets, |span| match kind {
+                ACCEPT => span.state = State::Acknowledged,
+                RELEASE => span.release(settings),
+                RENEW => {
+                    span.state = State::Acquired {
+                        member: Arc::clone(member),
+                        until,
+                    }
+                }
+                GAP | REJECT => span.state = State::Archived,
+                other => unreachable!("type {other} was validated"),
+            });
+        }
+        self.normalize();
+        Ok(())
+    }
+
+    /// Forgets the records below the log start offset; returns whether there were any.
+    pub(crate) fn advance_start(&mut self, start: Offset) -> bool {
+        if start <= self.start {
+            return false;
+        }
+        self.split(start);
+        (self.spans, self.start) = (self.spans.split_off(&start), start);
+        self.normalize();
+        true
+    }
+
+    /// Joins equal neighbours, and moves the start offset past the complete records. Must follow `reserve` and `skip`.
+    pub(crate) fn normalize(&mut self) {
+        let mut spans: Vec<(Offset, Span)> = Vec::new();
+        for (first, span) in std::mem::take(&mut self.spans) {
+            match spans.last_mut() {
+                None if matches!(span.state, State::Acknowledged | State::Archived) => {
+                    self.start = span.end
+                }
+                Some((_, last))
+                    if (&last.state, last.deliveries) == (&span.state, span.deliveries) =>
+                {
+                    last.end = span.end
+                }
+                _ => spans.push((first, span)),
+            }
+        }
+        self.spans = spans.into_iter().collect();
+    }
+
+    fn spans_in(&self, offsets: Range<Offset>) -> impl Iterator<Item = (&Offset, &Span)> {
+        let floor = self.spans.range(..=offsets.start).next_back();
+        let spans = self
+            .spans
+            .range(floor.map_or(self.start, |(first, _)| *first)..);
+        spans
+            .take_while(move |(first, _)| **first < offsets.end)
+            .filter(move |(_, span)| span.end > offsets.start)
+    }
+
+    fn extend_to(&mut self, end: Offset) {
+        let first = self.end();
+        if first < end {
+            self.spans.insert(
+                first,
+                Span {
+                    end,
+                    state: State::Available,
+                    deliveries: 0,
+                },
+            );
+        }
+    }
+
+    fn split(&mut self, at: Offset) {
+        if let Some((_, span)) = self.spans.range_mut(..at).next_back()
+            && span.end > at
+        {
+            let upper = span.clone();
+            span.end = at;
+            self.spans.insert(at, upper);
+        }
+    }
+
+    fn update(&mut self, offsets: Range<Offset>, change: impl Fn(&mut Span)) {
+        self.split(offsets.start);
+        self.split(offsets.end);
+        self.spans
+            .range_mut(offsets)
+            .for_each(|(_, span)| change(span));
+    }
+
+    fn update_all(&mut self, matches: impl Fn(&Span) -> bool, change: impl Fn(&mut Span)) -> bool {
+        let mut has_changed = false;
+        for span in self.spans.values_mut().filter(|span| matches(span)) {
+            change(span);
+            has_changed = true;
+        }
+        if has_changed {
+            self.normalize();
+        }
+        has_changed
+    }
+}
