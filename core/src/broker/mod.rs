@@ -359,6 +359,8 @@ mod scale_tests;
 #[cfg(test)]
 mod session_tests;
 #[cfg(test)]
+mod share_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod transaction_tests;

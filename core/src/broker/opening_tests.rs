@@ -10,7 +10,7 @@ use crate::{
     protocol::{
         ClientRequest, KafkaString, decode_response, encode_request,
         messages::{
-            FetchRequestData, FindCoordinatorRequestData, ProduceRequestData,
+            FetchRequestData, ProduceRequestData,
             wire::fetch_request::{FetchPartition, FetchTopic},
         },
     },
@@ -205,26 +205,6 @@ fn cluster_id_that_somebody_else_wrote_is_kept_to_the_letter() {
         .insert("meta.properties".to_owned(), text.as_bytes().to_vec());
     let host = Host::start(disk, 1, &[]);
     assert!(host.events.contains(&Event::Ready), "{:?}", host.events);
-}
-
-#[test]
-fn client_that_wants_share_groups_is_told_of_once_a_minute() {
-    let mut host = Host::start(Disk::default(), 1, &[]);
-    let request = FindCoordinatorRequestData {
-        coordinator_keys: vec![KafkaString::from("payments".to_owned())],
-        key_type: 2,
-        ..FindCoordinatorRequestData::default()
-    };
-    for _ in 0..3 {
-        let answer = host.ask(6, &request);
-        assert_eq!(answer.coordinators[0].error_code, 15);
-        host.wait(25_000);
-    }
-    let is_it = |event: &&Event| matches!(event, Event::CoordinatorWanted { .. });
-    assert_eq!(host.events.iter().filter(is_it).count(), 1);
-    host.wait(25_000);
-    host.ask(6, &request);
-    assert_eq!(host.events.iter().filter(is_it).count(), 2);
 }
 
 #[test]

@@ -226,6 +226,7 @@ pub(super) fn delete(
         let result = shard.update(context, effects, id.as_str(), |group, step| {
             if let Membership::Share(share) = &mut group.membership {
                 room?;
+                Settings::require_share_groups(step.image)?;
                 if share.delete_state(step, token)? {
                     // The group is deleted after its state.
                     return Ok(());

@@ -439,7 +439,8 @@ impl Shard for GroupShard {
             .dispatch(context, caller, request, effects)
             .unwrap_or_else(|error| Some(Self::error_response(request, caller.version, error)));
         if let Some(response) = response {
-            self.pending.respond(caller.token, response, effects);
+            let now = context.now.instant;
+            self.pending.respond(now, caller.token, response, effects);
         }
     }
 
@@ -449,7 +450,8 @@ impl Shard for GroupShard {
 
     fn deadline(&self) -> Option<Instant> {
         let sweep = (!self.groups.is_empty()).then_some(self.next_sweep);
-        self.timers.next().into_iter().chain(sweep).min()
+        let deadlines = [self.timers.next(), sweep, self.pending.deadline()];
+        deadlines.into_iter().flatten().min()
     }
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
@@ -461,6 +463,7 @@ impl Shard for GroupShard {
                 group.membership.on_timer(step, &timer)
             });
         }
+        self.pending.expire(context.now.instant, effects);
         if self.next_sweep <= context.now.instant {
             self.sweep(context, effects);
         }

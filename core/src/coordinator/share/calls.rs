@@ -92,13 +92,25 @@ impl<T> StateCalls<T> {
         self.outcomes.pop_front()
     }
 
-    /// Queues the operations that are due for their brokers. One that is no longer wanted fails.
+    /// Queues the operations that are due for their brokers. One that is late or no longer wanted fails instead, so that a broker
+    /// that wakes from a pause does not send it.
     pub(super) fn route(
         &mut self,
         now: Instant,
         image: &MetadataImage,
         is_wanted: impl Fn(&T) -> bool,
     ) {
+        let is_current = |item: &Item<T>| now <= item.deadline && is_wanted(&item.ticket);
+        let mut stale = VecDeque::new();
+        self.queues.retain(|node, queue| {
+            if !self.busy.contains(node) && !queue.iter().all(is_current) {
+                let (current, mut rest) = std::mem::take(queue).into_iter().partition(is_current);
+                *queue = current;
+                stale.append(&mut rest);
+            }
+            !queue.is_empty()
+        });
+        stale.into_iter().for_each(|item| self.schedule(now, item));
         while let Some(entry) = self.due.first_entry().filter(|entry| entry.key().0 <= now) {
             let mut item = entry.remove();
             let (topic, index) = item.key.partition;
@@ -114,7 +126,7 @@ impl<T> StateCalls<T> {
                     ))
                 }),
             };
-            if !is_wanted(&item.ticket) {
+            if !is_current(&item) {
                 item.deadline = now;
                 self.finish(now, item, Err(ErrorCode::NotCoordinator));
             } else if state_topic.is_none() && matches!(item.op, StateOp::Delete) {

@@ -3,10 +3,12 @@
 //! | module | job |
 //! | --- | --- |
 //! | `shard`, `records` | the share partitions of one `__share_group_state` partition, and Kafka's record format |
+//! | `epochs` | finds the state that describes truncated records |
 //! | `wire` | the five APIs |
 //! | `calls` | batches and retries the operations of partition leaders and of the group coordinator |
 
 mod calls;
+mod epochs;
 mod records;
 mod shard;
 #[cfg(test)]

@@ -4,16 +4,20 @@
 
 use bytes::Bytes;
 
+use super::epochs::EpochTail;
 use crate::{
     coordinator::{
         codec::{Decoded, Reader, Writer},
         shard::CorruptRecord,
     },
-    ids::Uuid,
+    ids::{Epoch, Uuid},
     share::{Progress, ShareKey, StateBatch},
 };
 
 const SNAPSHOT: i16 = 0;
+/// The tagged fields of a value: Kafka's, and one that Kafka skips.
+const COMPLETE_COUNT: usize = 0;
+const EPOCHS: usize = 10_000;
 
 /// The leader epoch of a state that no leader has read.
 pub(super) const NO_LEADER: i32 = -1;
@@ -24,6 +28,7 @@ pub(super) struct Snapshot {
     pub(super) number: i32,
     pub(super) state_epoch: i32,
     pub(super) leader_epoch: i32,
+    pub(super) epochs: EpochTail,
     pub(super) progress: Progress,
 }
 
@@ -64,7 +69,14 @@ impl Snapshot {
             writer.end();
         });
         let complete = self.progress.complete_count();
-        writer.end_with_tag(complete != -1, |tag| tag.i32(complete));
+        let mut epochs = Vec::new();
+        for (epoch, start) in self.epochs.entries() {
+            epochs.extend(epoch.0.to_be_bytes().into_iter().chain(start.to_be_bytes()));
+        }
+        let count = complete.to_be_bytes();
+        let mut tags = vec![(COMPLETE_COUNT, &count[..]), (EPOCHS, &epochs[..])];
+        tags.retain(|(tag, bytes)| !bytes.is_empty() && (*tag, complete) != (COMPLETE_COUNT, -1));
+        writer.end_with_tags(&tags);
         writer.finish()
     }
 
@@ -82,12 +94,19 @@ impl Snapshot {
             reader.end()?;
             StateBatch::new(first, last, state, deliveries).ok_or(INVALID)
         })?;
-        reader.end()?;
+        let mut epochs = Vec::new();
+        reader.end_with_tags(|tag, field| {
+            while let Some(epoch) = field.i32().ok().filter(|_| tag == EPOCHS) {
+                epochs.push((Epoch(epoch), field.i64()?));
+            }
+            Ok(())
+        })?;
         let progress = Progress::new(start, batches).ok_or(INVALID)?;
         Ok(Self {
             number,
             state_epoch,
             leader_epoch,
+            epochs: EpochTail::new(&epochs),
             progress,
         })
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    epochs::EpochTail,
     records::{self, NO_LEADER, Snapshot},
     wire::{self, Outcome},
 };
@@ -28,7 +29,7 @@ const ANY_EPOCH: i32 = -1;
 /// Bounds the state batches that one response copies.
 const RESPONSE_BATCHES_MAX: usize = 500_000;
 /// The estimated memory of a snapshot, apart from its group id and its batches.
-const SNAPSHOT_BYTES: usize = 192;
+const SNAPSHOT_BYTES: usize = 512;
 /// Bounds the records of one request, each of which repeats the group id.
 const REQUEST_BYTES_MAX: usize = 32 << 20;
 
@@ -65,9 +66,14 @@ impl StateShard {
             return Err(ErrorCode::InvalidRequest);
         }
         let topic = context.image.topic_by_id(topic);
-        topic
+        let partition = topic
             .and_then(|topic| topic.partition(index))
             .ok_or(ErrorCode::UnknownTopicOrPartition)?;
+        // A new state has no leader epoch of its own that would fence a deposed leader.
+        if matches!(op, StateOp::Read { leader_epoch, .. } if (0..partition.leader_epoch.0).contains(&leader_epoch.0))
+        {
+            return Err(ErrorCode::FencedLeaderEpoch);
+        }
         let is_read = matches!(op, StateOp::Read { .. });
         let next = match (op, stored) {
             (StateOp::Summarize, _) => return Ok(summary(stored)),
@@ -187,6 +193,7 @@ fn initialized(
             number: 0,
             state_epoch,
             leader_epoch: NO_LEADER,
+            epochs: EpochTail::default(),
             progress: Progress::at(start.max(UNSET)),
         }),
     }
@@ -204,16 +211,11 @@ fn updated(stored: &Snapshot, op: StateOp, planted: PlantedSet) -> Result<Snapsh
         } => {
             let mut next = Snapshot {
                 leader_epoch: leader_epoch.0,
+                epochs: EpochTail::new(&epochs),
                 ..stored.clone()
             };
-            // The last leader knew no record of a later epoch, so its state at those offsets is that of truncated records.
-            let later = epochs
-                .iter()
-                .find(|(epoch, _)| epoch.0 > stored.leader_epoch);
-            if let Some((_, end)) =
-                later.filter(|(_, end)| stored.leader_epoch != NO_LEADER && *end >= 0)
-            {
-                next.progress.truncate(*end);
+            if let Some(end) = stored.epochs.divergence(&epochs) {
+                next.progress.truncate(end);
             }
             Ok(next)
         }
@@ -234,6 +236,7 @@ fn updated(stored: &Snapshot, op: StateOp, planted: PlantedSet) -> Result<Snapsh
             }
             Ok(Snapshot {
                 progress: stored.progress.merged(&progress),
+                epochs: stored.epochs.clone(),
                 ..*stored
             })
         }

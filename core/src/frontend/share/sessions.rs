@@ -23,6 +23,7 @@ struct Session {
     /// Tells it from an earlier session of the member.
     id: u64,
     next_epoch: i32,
+    fetches: usize,
     connection: ConnectionId,
     partitions: BTreeSet<PartitionId>,
 }
@@ -55,10 +56,21 @@ impl Sessions {
         self.by_key.get(key).map(|session| session.id)
     }
 
-    pub(super) fn partitions(&self, key: &SessionKey) -> Vec<PartitionId> {
-        self.by_key.get(key).map_or_else(Vec::new, |session| {
-            session.partitions.iter().copied().collect()
-        })
+    pub(super) fn partitions(&self, key: &SessionKey) -> impl Iterator<Item = PartitionId> {
+        self.by_key
+            .get(key)
+            .into_iter()
+            .flat_map(|session| session.partitions.iter().copied())
+    }
+
+    /// Returns the partitions for a fetch. Each fetch starts with another one, so that none starves.
+    pub(super) fn rotate(&mut self, key: &SessionKey) -> Vec<PartitionId> {
+        let mut partitions: Vec<PartitionId> = self.partitions(key).collect();
+        if let Some(session) = self.by_key.get_mut(key).filter(|_| !partitions.is_empty()) {
+            partitions.rotate_left(session.fetches % session.partitions.len());
+            session.fetches = session.fetches.wrapping_add(1);
+        }
+        partitions
     }
 
     /// Replaces the member's session with an empty one.
@@ -75,6 +87,7 @@ impl Sessions {
         let session = Session {
             id: self.last_id,
             next_epoch: 1,
+            fetches: 0,
             connection,
             partitions: BTreeSet::new(),
         };

@@ -23,8 +23,10 @@ use crate::{
 
 /// The `ShareAcquireMode` in which a member never gets more than `MaxRecords`.
 const RECORD_LIMIT: i8 = 1;
-const SESSION_LIMITS: &str =
-    "The broker has group.share.max.share.sessions sessions, or 1,000,000 partitions in them.";
+const SESSION_LIMITS: &str = "The broker has group.share.max.share.sessions sessions, or 1,000,000 partitions in them; \
+    or this session has more than 1,000 partitions that do not exist or that the client may not read.";
+/// Such partitions stay in a session, because clients do not name them again. Each adds an error to every response.
+const UNREADABLE_MAX: usize = 1_000;
 
 type Rejection = (ErrorCode, Option<KafkaString>);
 
@@ -155,7 +157,7 @@ fn start_fetch(
         max_records: body.max_records.into(),
         is_exact: body.share_acquire_mode == RECORD_LIMIT,
     };
-    match shares.update_session(services, &request.session, call, body) {
+    match shares.update_session(services, context, &request.session, call, body) {
         // As in Kafka the error is delayed, since clients retry at once.
         Err(error @ ErrorCode::ShareSessionLimitReached) => {
             request.failure = Some((error, Some(SESSION_LIMITS)));
@@ -230,6 +232,7 @@ impl ShareRequests {
     fn update_session(
         &mut self,
         services: &Services<'_>,
+        context: &RequestContext,
         session: &SessionKey,
         call: Call,
         body: &ShareFetchRequestData,
@@ -255,7 +258,24 @@ impl ShareRequests {
                 .iter()
                 .map(|index| (topic.topic_id.into(), *index))
         });
-        for partition in self.sessions.update(session, named, forgotten)? {
+        let added = self.sessions.update(session, named, forgotten)?;
+        let is_readable = |(topic, index): &PartitionId| {
+            let found = services.cluster.image().topic_by_id(*topic);
+            found.is_some_and(|topic| topic.partition(*index).is_some())
+                && authorize(services, context, *topic).is_ok()
+        };
+        if !added.is_empty()
+            && self
+                .sessions
+                .partitions(session)
+                .filter(|it| !is_readable(it))
+                .nth(UNREADABLE_MAX)
+                .is_some()
+        {
+            self.sessions.close(session);
+            return Err(ErrorCode::ShareSessionLimitReached);
+        }
+        for partition in added.into_iter().filter(is_readable) {
             // An administrator may have changed the state while the group was empty. The write is fenced then.
             if let Ok(Some(id)) = self.table.find(
                 services,
@@ -313,19 +333,14 @@ impl ShareRequests {
     }
 
     fn start_search(
-        &self,
+        &mut self,
         services: &Services<'_>,
         context: &RequestContext,
         request: &mut Request,
         epoch: i32,
         limits: Limits,
     ) {
-        let mut partitions = self.sessions.partitions(&request.session);
-        // Each request starts with another partition, so that none starves.
-        let first = usize::try_from(epoch)
-            .unwrap_or(0)
-            .checked_rem(partitions.len());
-        partitions.rotate_left(first.unwrap_or(0));
+        let mut partitions = self.sessions.rotate(&request.session);
         partitions.retain(|partition| {
             if epoch == OPENING_EPOCH {
                 request.results.name(*partition);

@@ -115,7 +115,8 @@ async fn list(args: &ListArgs) -> Result<bool, CommandError> {
     for (group, listing) in &groups {
         committed.push(queries.committed(group).await?);
         if listing.group_type == share::GROUP_TYPE {
-            let offsets = queries.share_offsets(group).await?;
+            // The lag is unknown while share groups are disabled or their coordinators are down.
+            let offsets = queries.share_offsets(group).await.unwrap_or_default();
             let lags = offsets.values().map(|offset| offset.lag.map(i128::from));
             share_lags.insert(
                 group.clone(),

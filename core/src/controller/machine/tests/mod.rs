@@ -241,6 +241,7 @@ fn registration_of(id: i32, incarnation: u8) -> BrokerRegistrationRequestData {
         features: vec![
             feature(METADATA_VERSION),
             feature("group.version"),
+            feature("share.version"),
             feature("transaction.version"),
             feature(ELIGIBLE_LEADER_REPLICAS_VERSION),
         ],

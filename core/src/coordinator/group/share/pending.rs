@@ -1,6 +1,6 @@
 //! Responses that wait for the share coordinators, and how the outcomes of jobs complete them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Purpose, StateJob,
@@ -18,21 +18,27 @@ use crate::{
         messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup,
     },
     share::{PartitionId, StateOp, UNSET},
+    time::Instant,
 };
 
 /// With this many entries in waiting responses, a shard rejects further requests that would wait.
 const ENTRIES_MAX: usize = 100_000;
+/// A job starts only once the records before it are committed, which may never happen. This is below the request timeout of clients.
+const WAIT_MS: u64 = 20_000;
 
 #[derive(Debug)]
 struct Pending {
     response: ResponseBody,
     jobs: usize,
     entries: usize,
+    deadline: Instant,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct PendingResponses {
     waiting: BTreeMap<ReplyToken, Pending>,
+    /// Of those that have not been sent. An expired response still counts until its jobs end.
+    deadlines: BTreeSet<(Instant, ReplyToken)>,
     entries: usize,
 }
 
@@ -48,6 +54,7 @@ impl PendingResponses {
     /// Sends a response, or holds it if this step has started jobs for it.
     pub(crate) fn respond(
         &mut self,
+        now: Instant,
         token: ReplyToken,
         response: ResponseBody,
         effects: &mut Effects,
@@ -62,14 +69,55 @@ impl PendingResponses {
         }
         let entries = entries(&response);
         self.entries += entries;
+        let deadline = now.plus_millis(WAIT_MS);
+        self.deadlines.insert((deadline, token));
         self.waiting.insert(
             token,
             Pending {
                 response,
                 jobs,
                 entries,
+                deadline,
             },
         );
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadlines.first().map(|(at, _)| *at)
+    }
+
+    pub(crate) fn expire(&mut self, now: Instant, effects: &mut Effects) {
+        while let Some(&(at, token)) = self.deadlines.first().filter(|(at, _)| *at <= now) {
+            self.deadlines.remove(&(at, token));
+            let mut response = self.waiting[&token].response.clone();
+            fail(&mut response, ErrorCode::CoordinatorNotAvailable);
+            effects.responses.push((token, response));
+        }
+    }
+}
+
+/// Clients retry a whole request after a coordinator's error, and only then.
+fn fail(response: &mut ResponseBody, error: ErrorCode) {
+    match response {
+        ResponseBody::DescribeShareGroupOffsets(body) => {
+            for group in &mut body.groups {
+                (group.error_code, group.error_message) = (error.code(), message_of(error));
+                group.topics.clear();
+            }
+        }
+        ResponseBody::AlterShareGroupOffsets(body) => {
+            (body.error_code, body.error_message) = (error.code(), message_of(error));
+            body.responses.clear();
+        }
+        ResponseBody::DeleteShareGroupOffsets(body) => {
+            (body.error_code, body.error_message) = (error.code(), message_of(error));
+            body.responses.clear();
+        }
+        ResponseBody::DeleteGroups(body) => body
+            .results
+            .iter_mut()
+            .for_each(|result| result.error_code = error.code()),
+        other => unreachable!("{} starts no job", other.api()),
     }
 }
 
@@ -132,7 +180,9 @@ impl GroupShard {
             self.pending.waiting.insert(token, pending);
         } else {
             self.pending.entries -= pending.entries;
-            effects.responses.push((token, pending.response));
+            if self.pending.deadlines.remove(&(pending.deadline, token)) {
+                effects.responses.push((token, pending.response));
+            }
         }
     }
 }
@@ -169,19 +219,11 @@ fn complete(
                 }
             }
         }
-        // Clients retry a whole request after a coordinator's error, and only then.
-        (ResponseBody::AlterShareGroupOffsets(body), _) => {
-            if let Some(error) = error {
-                (body.error_code, body.error_message) = (error.code(), message_of(error));
-                body.responses.clear();
-            }
-        }
-        (ResponseBody::DeleteShareGroupOffsets(body), _) => {
-            if let Some(error) = error {
-                (body.error_code, body.error_message) = (error.code(), message_of(error));
-                body.responses.clear();
-            }
-        }
+        (
+            response @ (ResponseBody::AlterShareGroupOffsets(_)
+            | ResponseBody::DeleteShareGroupOffsets(_)),
+            _,
+        ) => fail(response, error?),
         (ResponseBody::DeleteGroups(body), _) => {
             let result = body
                 .results
