@@ -13,6 +13,7 @@ mod groups;
 mod healing;
 mod running;
 mod scripting;
+mod share_groups;
 mod slow_broker;
 mod transactions;
 
