@@ -26,12 +26,15 @@ use crate::{
     scenarios::{Scenario, Setting},
 };
 
-pub(crate) const ALL: [(&str, Scenario); 7] = [
+pub(crate) const ALL: [(&str, Scenario); 8] = [
     ("compacted logs", |it| {
         both(it, crate::log_shapes::every_client)
     }),
     ("admin commands", |it| {
         both(it, crate::toolbox::admin_commands)
+    }),
+    ("share group tools", |it| {
+        both(it, crate::share_tools::consume_and_administer)
     }),
     ("defaults under a separate controller", |it| {
         both(it, separate_controller)

@@ -24,6 +24,8 @@ mod quorum;
 mod recovery;
 mod scenarios;
 mod security;
+mod share_groups;
+mod share_tools;
 mod stalled_disk;
 mod starts;
 mod streams;

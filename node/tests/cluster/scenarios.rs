@@ -31,7 +31,7 @@ impl Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 40] = [
+pub(crate) const ALL: [(&str, Scenario); 41] = [
     ("host with slow lookups", crate::hosts::slow_lookups),
     ("host with late names", crate::hosts::late_names),
     (
@@ -118,6 +118,10 @@ pub(crate) const ALL: [(&str, Scenario); 40] = [
     (
         "java clients lose leader and coordinator",
         java::leader_and_coordinator_killed,
+    ),
+    (
+        "share consumers lose members and brokers",
+        crate::share_groups::consumers_leaders_and_coordinators_killed,
     ),
     (
         "brokers added and removed and disks replaced",

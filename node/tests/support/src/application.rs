@@ -157,6 +157,7 @@ impl Applications {
         };
         let (program, argument) = match name {
             "java" => return self.java(&["Application"]),
+            "java-share" => return self.java(&["ShareWorker"]),
             "streams" => return self.java(&["WordCount"]),
             "java-848" => return self.java(&["-Dgroup.protocol=consumer", "Application"]),
             "confluent-kafka" | "confluent-kafka-848" => python("confluent_application.py"),
@@ -267,6 +268,11 @@ impl Running {
     /// Standard output so far. Panics if the process has failed.
     pub fn output(&mut self) -> String {
         self.status();
+        self.output_so_far()
+    }
+
+    /// Like [`Self::output`], for a process that may have been killed.
+    pub fn output_so_far(&self) -> String {
         fs::read_to_string(&self.stdout).expect("the output is text")
     }
 
@@ -319,6 +325,12 @@ impl Running {
         );
         kill_process(Pid::from_child(&self.child), Signal::TERM).expect("the client runs");
         self.finish();
+    }
+
+    /// Sends SIGKILL and waits for the exit. The output stays readable.
+    pub fn kill(&mut self) {
+        self.child.kill().expect("the client runs");
+        self.child.wait().expect("a child can be waited for");
     }
 
     fn status(&mut self) -> Option<ExitStatus> {

@@ -21,6 +21,7 @@ var commands = map[string]command{
 	"franz-go topics":       franzTopics,
 	"franz-go produce":      franzProduce,
 	"franz-go consume":      franzConsume,
+	"franz-go share":        franzShare,
 	"franz-go version":      franzVersion,
 	"kafka-go topics":       kafkaGoTopics,
 	"kafka-go produce":      kafkaGoProduce,
