@@ -70,11 +70,13 @@ impl Capsule {
             scenario = seedlog_sim::nemesis::with_applications(scenario, self.seed);
         }
         let mut faults = self.plan.faults.iter();
-        let scenario = if faults.any(|fault| matches!(fault.what, Fault::AtStep(..))) {
-            seedlog_sim::nemesis::with_transactions(scenario, self.seed)
-        } else {
-            scenario
-        };
+        if faults.any(|fault| matches!(fault.what, Fault::AtStep(..))) {
+            scenario = seedlog_sim::nemesis::with_transactions(scenario, self.seed);
+        }
+        let mut faults = self.plan.faults.iter();
+        if faults.any(|fault| matches!(fault.what, Fault::AtAcknowledgement(..))) {
+            scenario = seedlog_sim::nemesis::with_share_group(scenario, self.seed);
+        }
         let scenario = match self.plan.audits().next() {
             Some(_) => seedlog_sim::nemesis::with_audits(scenario, self.seed),
             None => scenario,

@@ -60,5 +60,14 @@ pub(crate) fn required(family: Family) -> Vec<&'static str> {
 
 const fn needs_peers(api: ApiKey) -> bool {
     !api.serves_on(Listener::Broker)
-        || matches!(api, ApiKey::ElectLeaders | ApiKey::WriteTxnMarkers)
+        || matches!(
+            api,
+            ApiKey::ElectLeaders
+                | ApiKey::WriteTxnMarkers
+                | ApiKey::InitializeShareGroupState
+                | ApiKey::ReadShareGroupState
+                | ApiKey::WriteShareGroupState
+                | ApiKey::DeleteShareGroupState
+                | ApiKey::ReadShareGroupStateSummary
+        )
 }

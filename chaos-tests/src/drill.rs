@@ -252,6 +252,9 @@ pub const DRILLS: &[Drill] = &[
         Planted::B172,
         &["RecoveryOracle", "LogMatching", "Exemptions"],
     ),
+    single(Planted::B180, &["ShareDelivery"]),
+    single(Planted::B181, &["ShareLock"]),
+    single(Planted::B182, &["ShareAccept"]),
 ];
 
 const fn single(bug: Planted, checkers: &'static [&'static str]) -> Drill {

@@ -62,6 +62,7 @@ impl Family {
         let scenario = nemesis::with_growth(self.plain_scenario(seed, planted), seed);
         let scenario = nemesis::with_applications(scenario, seed);
         let scenario = nemesis::with_transactions(scenario, seed);
+        let scenario = nemesis::with_share_group(scenario, seed);
         let scenario = nemesis::with_audits(scenario, seed);
         let scenario = nemesis::with_failed_disk(scenario, seed);
         let scenario = nemesis::with_bad_segments(scenario, seed);

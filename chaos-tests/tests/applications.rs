@@ -1,4 +1,4 @@
-//! Idempotent producers, consumer groups and transactions on three brokers, while leaders, coordinators and members fail.
+//! Idempotent producers, consumer groups, transactions and share groups on three brokers, while leaders, coordinators and members fail.
 
 use seedlog_chaos_tests::seeds::{activity, check, effective};
 use seedlog_sim::{
@@ -300,4 +300,24 @@ fn transactions_survive_power_loss_of_all() {
         &["shipped-txn-commit", "txn-v2-commit", "txn-final-read"],
     );
     assert!(effective(&reports, "power-loss-all") > 0);
+}
+
+#[test]
+fn share_group_survives_failovers_of_its_leaders_and_coordinators() {
+    let mut scenario = scenario("share_group_survives_failovers_of_its_leaders_and_coordinators")
+        .processors(1, Processor::V2)
+        .share_group(3, 25);
+    let faults = [
+        aimed(scenario.share_coordinator(), CRASH),
+        aimed(Aim::Leader { place: 0 }, CRASH),
+        BLACKOUT,
+    ];
+    for (at, fault) in (2_000..).step_by(8_000).zip(faults) {
+        scenario = scenario.fault_at(at, Fault::AtAcknowledgement(1_500, Box::new(fault)));
+    }
+    let reports = run(
+        &scenario,
+        &["share-delivery", "share-redelivery", "share-no-lag"],
+    );
+    assert_eq!(effective(&reports, "crash"), 2 * reports.len() as u64);
 }

@@ -8,7 +8,11 @@ use seedlog_chaos_tests::{
     swarm::Family,
 };
 use seedlog_core::planted::{Planted, PlantedSet};
-use seedlog_sim::{broker::today, nemesis::with_applications, report::Report};
+use seedlog_sim::{
+    broker::today,
+    nemesis::{with_applications, with_share_group},
+    report::Report,
+};
 
 fn known(family: Family, bug: Planted) -> &'static Drill {
     DRILLS
@@ -25,13 +29,16 @@ const FEW_SEEDS: u64 = 64;
 enum Clients {
     Plain,
     Applications,
+    ShareGroup,
 }
 
 fn run(family: Family, clients: Clients, seed: u64, planted: PlantedSet) -> Report {
-    let mut scenario = family.plain_scenario(seed, planted);
-    if clients == Clients::Applications {
-        scenario = with_applications(scenario, seed);
-    }
+    let plain = family.plain_scenario(seed, planted);
+    let scenario = match clients {
+        Clients::Plain => plain,
+        Clients::Applications => with_applications(plain, seed),
+        Clients::ShareGroup => with_share_group(plain, seed),
+    };
     scenario.run(seed, &today())
 }
 
@@ -220,6 +227,21 @@ fn b73c_commit_by_a_stale_member_is_found() {
 #[test]
 fn b78_renumbered_batch_is_found() {
     drill_applications(Planted::B78, 1);
+}
+
+#[test]
+fn b180_expired_lock_that_archives_is_found() {
+    look_for(Family::Single, Clients::ShareGroup, Planted::B180, 0);
+}
+
+#[test]
+fn b181_release_of_another_members_records_is_found() {
+    look_for(Family::Single, Clients::ShareGroup, Planted::B181, 0);
+}
+
+#[test]
+fn b182_snapshot_without_batches_is_found() {
+    look_for(Family::Single, Clients::ShareGroup, Planted::B182, 0);
 }
 
 #[test]

@@ -60,6 +60,7 @@ impl Fault {
             | Self::Recreate { .. }
             | Self::Member { .. }
             | Self::AtStep(..)
+            | Self::AtAcknowledgement(..)
             | Self::AtRare { .. }
             | Self::SmallLimits { .. }
             | Self::BatchCompletions { .. }

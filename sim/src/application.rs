@@ -48,6 +48,8 @@ pub(crate) enum Observation {
     Group(usize, GroupObservation),
     /// An observation by a transactional client.
     Transaction(crate::transaction::TransactionObservation),
+    /// An observation by a member of the share group.
+    Share(crate::share::ShareObservation),
 }
 
 /// What a group member did or saw.

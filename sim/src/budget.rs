@@ -77,6 +77,7 @@ impl Budget {
             | Fault::Recreate { .. }
             | Fault::Member { .. }
             | Fault::AtStep(..)
+            | Fault::AtAcknowledgement(..)
             | Fault::AtRare { .. }
             | Fault::SmallLimits { .. }
             | Fault::BatchCompletions { .. }

@@ -64,6 +64,7 @@ pub mod random;
 pub mod report;
 pub mod run;
 pub mod scenario;
+mod share;
 #[cfg(test)]
 mod tests;
 pub mod time;

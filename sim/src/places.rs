@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use seedlog_core::ids::{TopicName, TopicPartition, Uuid};
 
-use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks, transaction};
+use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks, share, transaction};
 
 /// What stands between a topic's name and the number of its later incarnations; no topic's name has it.
 const MARK: char = '~';
@@ -67,10 +67,11 @@ impl Places {
         all.filter(move |at| !gone.contains(at)).map(Place)
     }
 
-    /// Returns those of [`Self::all`] that plain clients write and read: none of the offsets topic or of transactions.
+    /// Returns those of [`Self::all`] that plain clients write and read: none of an internal topic or of transactions.
     pub(crate) fn of_clients(&self) -> impl Iterator<Item = Place> {
         self.all()
             .filter(|place| self.partition(*place).topic.as_str() != OFFSETS_TOPIC)
+            .filter(|place| self.partition(*place).topic.as_str() != share::STATE_TOPIC)
             .filter(|place| !self.foreign.contains(self.partition(*place).topic.as_str()))
             .filter(|place| {
                 !transaction::TOPICS

@@ -37,6 +37,14 @@ pub const ACTIVITIES: &[&str] = &[
     "txn-late-marker",
     "txn-final-read",
     "shipped-txn-commit",
+    "share-delivery",
+    "share-redelivery",
+    "share-renew",
+    "share-stall",
+    "share-crash",
+    "share-close",
+    "share-admin",
+    "share-no-lag",
 ];
 
 /// One event can fail many checkers; the one-screen report shows this many.

@@ -56,9 +56,9 @@ impl TransactionStep {
 
 pub(crate) const STATE_TOPIC: &str = "__transaction_state";
 pub(crate) const INPUT_TOPIC: &str = "loop-input";
+pub(crate) const OUTPUT_TOPIC: &str = "loop-output";
 /// Names and partition counts. No other workload uses these topics.
-pub(crate) const TOPICS: [(&str, i32); 3] =
-    [(STATE_TOPIC, 1), (INPUT_TOPIC, 1), ("loop-output", 2)];
+pub(crate) const TOPICS: [(&str, i32); 3] = [(STATE_TOPIC, 1), (INPUT_TOPIC, 1), (OUTPUT_TOPIC, 2)];
 pub(crate) const TIMEOUT_MS: u16 = 4_000;
 
 /// What the clients of one loop know of the scenario.

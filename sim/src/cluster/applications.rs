@@ -9,6 +9,7 @@ use crate::{
     client::ClientInput,
     group::MemberFault,
     plan::Fault,
+    share::ShareObservation,
     transaction::{TransactionObservation, TransactionStep},
 };
 
@@ -17,8 +18,27 @@ pub(super) struct Applications {
     /// The clients that are group members.
     members: Vec<usize>,
     /// Faults that wait for a step, each with its delay in microseconds and its index in the plan.
-    at_steps: Vec<(TransactionStep, u64, usize)>,
+    at_steps: Vec<(Awaited, u64, usize)>,
     activity: BTreeMap<&'static str, u64>,
+}
+
+/// A step of a client for which a fault can wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Awaited {
+    Transaction(TransactionStep),
+    Acknowledgement,
+}
+
+impl Awaited {
+    const fn of(observation: &Observation) -> Option<Self> {
+        match observation {
+            Observation::Transaction(TransactionObservation::Step(step)) => {
+                Some(Self::Transaction(*step))
+            }
+            Observation::Share(ShareObservation::Acknowledging(_)) => Some(Self::Acknowledgement),
+            _ => None,
+        }
+    }
 }
 
 impl Cluster {
@@ -54,12 +74,7 @@ impl Cluster {
         Effect::Now
     }
 
-    pub(super) fn await_step(
-        &mut self,
-        step: TransactionStep,
-        micros: u64,
-        fault: &Fault,
-    ) -> Effect {
+    pub(super) fn await_step(&mut self, step: Awaited, micros: u64, fault: &Fault) -> Effect {
         let index = self.plan.push(fault.clone());
         self.applications.at_steps.push((step, micros, index));
         Effect::Now
@@ -78,7 +93,7 @@ impl Cluster {
             disk: &self.hosts[node].device.disk,
         });
         for observation in application.take_observations() {
-            if let Observation::Transaction(TransactionObservation::Step(step)) = observation {
+            if let Some(step) = Awaited::of(&observation) {
                 for (_, micros, index) in self
                     .applications
                     .at_steps

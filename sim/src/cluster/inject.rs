@@ -2,6 +2,7 @@
 
 use super::{
     Cluster, Happening, Status,
+    applications::Awaited,
     host::{Door, Return},
     standing,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
@@ -195,7 +196,12 @@ impl Cluster {
             Fault::Cut { cut, for_ms } => self.partition_network(*cut, *for_ms),
             Fault::Ordered { order } => self.order(order),
             Fault::Recreate { place, pause_ms } => self.recreate(*place, *pause_ms),
-            Fault::AtStep(step, micros, fault) => self.await_step(*step, *micros, fault),
+            Fault::AtStep(step, micros, fault) => {
+                self.await_step(Awaited::Transaction(*step), *micros, fault)
+            }
+            Fault::AtAcknowledgement(micros, fault) => {
+                self.await_step(Awaited::Acknowledgement, *micros, fault)
+            }
             Fault::Member { member, fault } => self.strike_member(*member, *fault),
             Fault::Audit { audit, place } => {
                 self.audit(*audit, *place, false);

@@ -33,6 +33,7 @@ mod quorum;
 mod rare_paths;
 mod recreation;
 mod segments;
+mod share;
 mod transactions;
 
 pub use crate::kind::{CLUSTER_KINDS, KINDS, Kind};
@@ -45,6 +46,7 @@ pub use growth::with_growth;
 pub use journal::with_journal;
 pub use rare_paths::with_rare_paths;
 pub use segments::with_bad_segments;
+pub use share::with_share_group;
 pub use transactions::with_transactions;
 
 /// Draws fault plans.

@@ -254,6 +254,8 @@ pub enum Fault {
         /// What, with any node in it.
         fault: Box<Self>,
     },
+    /// Waits until a member of the share group next sends an acknowledgement, then so many microseconds, then injects the fault.
+    AtAcknowledgement(u64, Box<Self>),
 }
 
 /// The kind of [`Fault::FailRequests`].
@@ -318,6 +320,7 @@ impl Fault {
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
             Self::AtStep(..) => "transaction-step",
+            Self::AtAcknowledgement(..) => "share-acknowledgement",
             Self::Audit { .. } => "audit",
             Self::Member { fault, .. } => fault.kind(),
             Self::Snapshot { .. } => SNAPSHOT,
@@ -343,6 +346,7 @@ impl Fault {
             | Self::Recreate { .. }
             | Self::Member { .. }
             | Self::AtStep(..)
+            | Self::AtAcknowledgement(..)
             | Self::AtRare { .. }
             | Self::SmallLimits { .. }
             | Self::BatchCompletions { .. }

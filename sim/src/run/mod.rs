@@ -202,6 +202,7 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
         streams.stream("set-up"),
     );
     cluster.add_client(Box::new(client));
+    scenario.configure_share_group(cluster);
     let limit = cluster.now().plus_millis(SET_UP_MS);
     let is_ready = |cluster: &Cluster| cluster.all_idle() && cluster.all_ready();
     // `run` notices late that a quiet cluster is ready, which would start a kit test's timeline half a minute in.
@@ -248,7 +249,7 @@ fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &
         cluster.add_client(Box::new(operator));
     }
     add_applications(cluster, scenario, streams, targets, number);
-    scenario.start_loops(cluster, streams);
+    scenario.start_scripts(cluster, streams);
     let limit = cluster.now().plus_millis(scenario.safety_ms);
     cluster.run(limit, |_| false);
     let limit = cluster.now().plus_millis(scenario.patience_ms);
@@ -400,7 +401,7 @@ fn drain(
     targets: &[Target],
 ) -> Option<String> {
     cluster.enter(Phase::Drain);
-    scenario.start_final_read(cluster, streams);
+    scenario.start_final_scripts(cluster, streams);
     let (places, promises) = (scenario.places(), scenario.promises());
     let mut readers = Vec::new();
     for target in targets {

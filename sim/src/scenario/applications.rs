@@ -7,9 +7,11 @@ use seedlog_core::client::Address;
 use super::{CLIENT_PORT, Producers, Rule, Scenario, host_name};
 use crate::{
     checker::ApplicationCheckers,
+    cluster::Cluster,
     group::{self, Group, OFFSETS_PARTITIONS, OFFSETS_RETENTION, OFFSETS_TOPIC},
     history::{Acks, Place, Places},
     plan::Aim,
+    random::Streams,
     transaction::Processor,
     workload::TopicPlan,
 };
@@ -21,6 +23,8 @@ pub(crate) struct Applications {
     pub(crate) groups: Vec<Group>,
     /// Read-process-write loops, each with its number of instances.
     pub(crate) loops: Vec<(usize, Processor)>,
+    /// The members of the share group, and its delivery limit.
+    pub(super) share_group: Option<(usize, i16)>,
     /// The topics of applications under test. Their replicas are checked; their values mean nothing to the simulator.
     pub(crate) foreign_topics: Vec<(TopicPlan, Rule)>,
     offsets_rule: Option<Rule>,
@@ -32,11 +36,11 @@ impl Applications {
     }
 
     const fn commits_offsets(&self) -> bool {
-        !self.groups.is_empty() || !self.loops.is_empty()
+        !self.groups.is_empty() || !self.loops.is_empty() || self.share_group.is_some()
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
-        !self.has_producers() && self.groups.is_empty()
+        !self.has_producers() && !self.commits_offsets()
     }
 
     pub(super) fn mark_foreign(&self, mut places: Places) -> Places {
@@ -54,12 +58,16 @@ impl Applications {
         let transactions = super::transactions::PROPERTIES
             .iter()
             .filter(|_| !self.loops.is_empty());
+        let share = super::share::PROPERTIES
+            .iter()
+            .filter(|_| self.share_group.is_some());
         // Clock faults exceed the default of a day, and an expired producer has no guarantee.
         let producers = self
             .has_producers()
             .then_some(("producer.id.expiration.ms", i32::MAX.unsigned_abs()));
         groups
             .chain(transactions)
+            .chain(share)
             .copied()
             .chain(producers)
             .map(|(name, value)| (name.to_owned(), value.to_string()))
@@ -133,7 +141,7 @@ impl Scenario {
         Place(self.targets().len() + group::offsets_partition(group))
     }
 
-    /// Returns the topics to create. The offsets topic and those of transactions are last; the reference model tracks them like any other.
+    /// Returns the topics to create. The internal topics and those of transactions are last; the reference model tracks them like any other.
     pub(crate) fn all_topics(&self) -> Vec<(TopicPlan, Rule)> {
         let mut topics = self.workload_topics();
         for foreign in &self.applications.foreign_topics {
@@ -156,6 +164,7 @@ impl Scenario {
             .config("retention.ms", "-1")
             .config("internal.segment.bytes", "8192")
             .with_transaction_topics(factor)
+            .with_share_topic(factor)
             .topics
     }
 
@@ -171,6 +180,19 @@ impl Scenario {
             properties.any(|properties| properties.contains_key(OFFSETS_RETENTION)),
         )
         .with_loops(self.loops())
+        .with_share_group(self.share_plan())
+    }
+
+    /// Starts the clients that are scripts.
+    pub(crate) fn start_scripts(&self, cluster: &mut Cluster, streams: Streams) {
+        self.start_loops(cluster, streams);
+        self.start_share_members(cluster, streams);
+    }
+
+    /// Starts the scripts that follow the faults.
+    pub(crate) fn start_final_scripts(&self, cluster: &mut Cluster, streams: Streams) {
+        self.start_final_read(cluster, streams);
+        self.start_last_share_member(cluster, streams);
     }
 
     pub(crate) fn addresses(&self) -> Vec<Address> {

@@ -63,6 +63,12 @@ impl Scenario {
             *instances = size(&format!("processors {index}"), *instances);
         }
         applications.loops.retain(|(instances, _)| *instances > 0);
+        if let Some((members, _)) = &mut applications.share_group {
+            *members = size("share-members", *members);
+        }
+        applications
+            .share_group
+            .take_if(|(members, _)| *members == 0);
         for (name, count) in [
             ("shipped-producers", &mut applications.shipped_producers),
             ("operators", &mut self.operators),

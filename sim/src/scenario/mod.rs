@@ -3,6 +3,7 @@
 mod applications;
 mod limits;
 mod quorum;
+mod share;
 mod transactions;
 
 use std::collections::BTreeMap;

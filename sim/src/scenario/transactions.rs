@@ -91,7 +91,7 @@ impl Scenario {
             .collect()
     }
 
-    pub(crate) fn start_loops(&self, cluster: &mut Cluster, streams: Streams) {
+    pub(super) fn start_loops(&self, cluster: &mut Cluster, streams: Streams) {
         let plans = self.loops();
         let instances = plans
             .iter()
@@ -114,7 +114,7 @@ impl Scenario {
         }
     }
 
-    pub(crate) fn start_final_read(&self, cluster: &mut Cluster, streams: Streams) {
+    pub(super) fn start_final_read(&self, cluster: &mut Cluster, streams: Streams) {
         if self.applications.loops.is_empty() {
             return;
         }

@@ -35,6 +35,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         _ if injected.is_skipped => Entry::new(Kind::Detail, format!("skipped fault: {text}")),
         Fault::Aimed { .. }
         | Fault::AtStep(..)
+        | Fault::AtAcknowledgement(..)
         | Fault::AtRare { .. }
         | Fault::BatchCompletions { .. }
         | Fault::Audit { .. } => Entry::new(Kind::Detail, text),

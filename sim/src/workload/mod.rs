@@ -20,6 +20,7 @@ mod shipped;
 mod wire;
 
 pub(crate) use audit::AuditPlan;
+pub(crate) use audit::share;
 pub(crate) use audit::transactions::{final_read, processor};
 pub use drain::Drain;
 pub use errand::Errand;

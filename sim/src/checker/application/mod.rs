@@ -1,4 +1,4 @@
-//! Checkers of idempotent producers, consumer groups and transactions.
+//! Checkers of idempotent producers, consumer groups, transactions and share groups.
 //!
 //! They judge what applications sent and received, and never look at producer or coordinator state. The reference model only
 //! supplies exemptions: data that the configuration allowed to be lost, and responses from a deposed leader.
@@ -7,6 +7,7 @@ mod idempotence;
 mod offsets;
 mod ownership;
 mod progress;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -15,15 +16,16 @@ use seedlog_core::time::Instant;
 
 use self::{
     idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
-    transactions::Transactions,
+    share::ShareGroup, transactions::Transactions,
 };
 use super::{Cause, Findings, Moment, Verdict, linear_read::is_deposed};
 use crate::{
     application::{GroupObservation, Observation},
     ghost::Ghost,
     history::Place,
+    share::SharePlan,
     time::SimTime,
-    transaction::LoopPlan,
+    transaction::{LoopPlan, TransactionObservation},
 };
 
 #[derive(Debug)]
@@ -31,6 +33,7 @@ pub(crate) struct ApplicationCheckers {
     idempotence: Idempotence,
     groups: Vec<GroupCheckers>,
     transactions: Transactions,
+    share_group: Option<ShareGroup>,
 }
 
 #[derive(Debug)]
@@ -79,12 +82,18 @@ impl ApplicationCheckers {
         Self {
             idempotence: Idempotence::default(),
             transactions: Transactions::default(),
+            share_group: None,
             groups: groups.into_iter().map(group).collect(),
         }
     }
 
     pub(crate) fn with_loops(mut self, loops: Vec<LoopPlan>) -> Self {
         self.transactions = Transactions::new(loops);
+        self
+    }
+
+    pub(crate) fn with_share_group(mut self, plan: Option<SharePlan>) -> Self {
+        self.share_group = plan.map(ShareGroup::new);
         self
     }
 
@@ -100,23 +109,39 @@ impl ApplicationCheckers {
                 self.groups[*group].observe(context, client, observation, cause)
             }
             Observation::Transaction(observation) => {
+                if let (TransactionObservation::Final(state), Some(group)) =
+                    (observation, &mut self.share_group)
+                {
+                    group.see_final_read(state);
+                }
                 self.transactions.observe(context, observation, cause)
+            }
+            Observation::Share(observation) => {
+                let group = self.share_group.as_mut().expect("a member has a group");
+                group.observe(context, client, observation, cause)
             }
             _ => self.idempotence.observe(context, observation, cause),
         }
     }
 
-    /// Whether every group is stable and has consumed what the drain read, and no transaction is open.
+    /// Whether every group is stable and has consumed what the drain read, no transaction is open, and the share group has no lag.
     pub(super) fn have_settled(&self, ghost: &Ghost, now: SimTime) -> bool {
         self.groups
             .iter()
             .all(|group| group.is_exempt(ghost) || group.check_settled(ghost, now).is_ok())
             && self.transactions.have_settled(ghost)
+            && self
+                .share_group
+                .as_ref()
+                .is_none_or(|group| group.has_settled(ghost))
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
         self.idempotence.judge(context);
         self.transactions.judge(context);
+        if let Some(group) = &self.share_group {
+            group.judge(context);
+        }
         for group in &self.groups {
             if group.is_exempt(context.ghost) {
                 context

@@ -15,7 +15,7 @@ type Resource<'a> = (i8, &'a str);
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const GROUP: i8 = 32;
+pub(super) const GROUP: i8 = 32;
 const INDEX_BYTES: &str = "log.index.size.max.bytes";
 const SESSION: &str = "consumer.session.timeout.ms";
 
@@ -72,7 +72,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
     )
 }
 
-async fn set(
+pub(super) async fn set(
     broker: &Connection,
     (resource_type, name): Resource<'_>,
     key: &str,
@@ -91,7 +91,11 @@ async fn set(
     Ok(only(broker.call(1, &request).await?.responses)?.error_code)
 }
 
-async fn get(broker: &Connection, (resource_type, name): Resource<'_>, key: &str) -> Step<String> {
+pub(super) async fn get(
+    broker: &Connection,
+    (resource_type, name): Resource<'_>,
+    key: &str,
+) -> Step<String> {
     let resources = vec![message!(m::DescribeConfigsResource {
         resource_type,
         resource_name: text(name),

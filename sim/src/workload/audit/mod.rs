@@ -8,6 +8,7 @@ macro_rules! message {
 }
 
 mod access;
+mod brokers;
 mod cluster;
 mod compaction;
 mod credentials;
@@ -18,6 +19,7 @@ mod partition;
 mod reads;
 mod script;
 mod sessions;
+pub(crate) mod share;
 mod topics;
 pub(super) mod transactions;
 mod voters;

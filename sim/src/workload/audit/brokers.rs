@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::protocol::{ClientRequest, ErrorCode, messages as m};
+use seedlog_core::protocol::{ClientRequest, ErrorCode, KafkaUuid, messages as m};
 
 use crate::{
     application::Observation,
     history::Place,
     random::Stream,
-    transaction::TransactionObservation,
     workload::{
         Target,
         audit::{
@@ -27,7 +26,7 @@ pub(super) struct Brokers {
     /// A request failed in a way that lets it take effect later.
     pub(super) has_lost_request: bool,
     nodes: usize,
-    leaders: BTreeMap<Place, usize>,
+    leaders: BTreeMap<Place, (usize, KafkaUuid)>,
     connections: BTreeMap<usize, Connection>,
 }
 
@@ -41,10 +40,6 @@ impl Brokers {
             leaders: BTreeMap::new(),
             connections: BTreeMap::new(),
         }
-    }
-
-    pub(super) fn observe(&self, observation: TransactionObservation) {
-        self.io.observe(Observation::Transaction(observation));
     }
 
     pub(super) fn count(&self, activity: &'static str) {
@@ -69,7 +64,7 @@ impl Brokers {
             };
             if last != ErrorCode::ConcurrentTransactions.code() {
                 self.has_lost_request = true;
-                self.leaders.remove(&target.place);
+                self.forget(target.place);
             }
             self.io.sleep(attempt * attempt * 8).await;
         }
@@ -96,6 +91,16 @@ impl Brokers {
         version: i16,
         request: &R,
     ) -> Step<R::Response> {
+        let (leader, _) = self.locate(target).await?;
+        self.call_node(leader, version, request).await
+    }
+
+    pub(super) fn forget(&mut self, place: Place) {
+        self.leaders.remove(&place);
+    }
+
+    /// Returns a partition's leader and topic id.
+    pub(super) async fn locate(&mut self, target: &Target) -> Step<(usize, KafkaUuid)> {
         if !self.leaders.contains_key(&target.place) {
             let topics = Some(vec![message!(m::MetadataRequestTopic {
                 name: Some(text(&target.topic))
@@ -110,11 +115,10 @@ impl Brokers {
             let found = partitions.find(|found| found.partition_index == target.partition);
             let leader = found.and_then(|found| wire::node(found.leader_id));
             self.leaders
-                .extend(leader.map(|leader| (target.place, leader)));
+                .extend(leader.map(|leader| (target.place, (leader, response.topics[0].topic_id))));
             require(leader.is_some(), "no leader")?;
         }
-        self.call_node(self.leaders[&target.place], version, request)
-            .await
+        Ok(self.leaders[&target.place])
     }
 
     async fn call_node<R: ClientRequest>(

@@ -1,0 +1,188 @@
+//! The checkers of a share group, and their exemptions.
+
+mod history;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use self::history::{Delivery, History};
+use super::{Context, StateCheck, Violation, is_available, may_have_lost_data};
+use crate::{
+    checker::Cause,
+    ghost::Ghost,
+    history::Place,
+    share::{ShareObservation, SharePlan},
+    time::SimTime,
+    transaction::FinalState,
+};
+
+#[derive(Debug)]
+pub(super) struct ShareGroup {
+    plan: SharePlan,
+    histories: BTreeMap<Place, History>,
+    /// The offsets of committed records in the partitions that transactions write, once they are known.
+    committed: BTreeMap<Place, BTreeSet<i64>>,
+    waiting: String,
+    is_final: bool,
+}
+
+impl ShareGroup {
+    pub(super) fn new(plan: SharePlan) -> Self {
+        Self {
+            plan,
+            histories: BTreeMap::new(),
+            committed: BTreeMap::new(),
+            waiting: String::new(),
+            is_final: false,
+        }
+    }
+
+    fn history(&mut self, place: Place) -> &mut History {
+        self.histories.entry(place).or_default()
+    }
+
+    pub(super) fn see_final_read(&mut self, state: &FinalState) {
+        let offsets = state
+            .records
+            .iter()
+            .map(|(place, records)| (*place, records.keys().copied().collect()));
+        self.committed = offsets.collect();
+    }
+
+    pub(super) fn observe(
+        &mut self,
+        context: &mut Context<'_>,
+        client: usize,
+        observation: &ShareObservation,
+        cause: Option<&Cause<'_>>,
+    ) {
+        let (now, limit) = (context.moment.at, self.plan.delivery_limit);
+        match observation.clone() {
+            ShareObservation::Fetching(places) | ShareObservation::Fetched(places) => {
+                let has_response = matches!(observation, ShareObservation::Fetched(_));
+                places
+                    .iter()
+                    .for_each(|place| self.history(*place).count_fetch(has_response));
+            }
+            ShareObservation::Delivered {
+                place,
+                offsets,
+                count,
+                sent,
+            } => {
+                let leader_epoch =
+                    cause.and_then(|cause| context.ghost.leadership(cause.node, place, cause.left));
+                let delivery = Delivery {
+                    client,
+                    leader_epoch,
+                    count,
+                    sent,
+                    received: now,
+                };
+                let result = self.history(place).deliver(offsets, delivery, limit);
+                self.report(context, place, result);
+            }
+            ShareObservation::Acknowledging(acknowledgements) => {
+                for (place, offsets, kind) in acknowledgements {
+                    self.history(place).send(offsets, kind);
+                }
+            }
+            ShareObservation::Acknowledged {
+                acknowledgement: (place, offsets, kind),
+                code,
+                sent,
+            } => {
+                let result =
+                    self.history(place)
+                        .respond(client, (offsets, kind), code, &(sent..now));
+                self.report(context, place, result);
+            }
+            ShareObservation::Wrong { guarantee, seen } => {
+                context.verdict("ShareDelivery").fail(guarantee, seen)
+            }
+            ShareObservation::Waiting(why) => self.waiting = why,
+            ShareObservation::Final => self.is_final = true,
+        }
+    }
+
+    pub(super) fn has_settled(&self, ghost: &Ghost) -> bool {
+        self.is_final || self.is_stuck(ghost)
+    }
+
+    /// Whether a fault outlasts the run, or has destroyed records that the group cannot do without.
+    fn is_stuck(&self, ghost: &Ghost) -> bool {
+        let coordinators = [self.plan.state.place, self.plan.offsets.place];
+        let data = self.plan.data.iter().map(|target| target.place);
+        // An open transaction holds the group back too, so every partition counts.
+        ghost
+            .places()
+            .all()
+            .any(|place| !is_available(ghost, place))
+            || data
+                .chain(coordinators)
+                .any(|place| ghost.is_corrupt_everywhere(place))
+            || coordinators
+                .iter()
+                .any(|place| may_have_lost_data(ghost, *place, SimTime::START))
+    }
+
+    pub(super) fn judge(&self, context: &mut Context<'_>) {
+        let (ghost, limit) = (context.ghost, self.plan.delivery_limit);
+        if !self.is_final {
+            let mut verdict = context.verdict("ShareDelivery");
+            return if self.is_stuck(ghost) {
+                verdict.allow("share group not required to finish: a fault outlasts the run");
+            } else {
+                verdict.fail(
+                    "once the faults are over, a share group works off its lag",
+                    self.waiting.clone(),
+                );
+            };
+        }
+        let empty = History::default();
+        for place in self.plan.data.iter().map(|target| target.place) {
+            let history = self.histories.get(&place).unwrap_or(&empty);
+            let result = match (self.committed.get(&place), ghost.drained_bounds(place)) {
+                (Some(committed), _) => history
+                    .check_complete(committed.iter().copied(), limit)
+                    .and_then(|()| history.check_committed(|offset| committed.contains(&offset))),
+                (None, Some((start, end))) => {
+                    history.check_complete(start.max(ghost.start(place))..end, limit)
+                }
+                (None, None) => Ok(()),
+            };
+            self.report(
+                context,
+                place,
+                result.map_err(|violation| (violation, SimTime::START)),
+            );
+        }
+    }
+
+    fn report(&self, context: &mut Context<'_>, place: Place, result: StateCheck) {
+        let Err((
+            Violation {
+                checker,
+                guarantee,
+                seen,
+            },
+            since,
+        )) = result
+        else {
+            return;
+        };
+        let ghost = context.ghost;
+        let mut verdict = context.verdict(checker);
+        if may_have_lost_data(ghost, place, SimTime::START) {
+            verdict.allow("share partition whose offsets may be reused after an allowed loss");
+        } else if may_have_lost_data(ghost, self.plan.state.place, since) {
+            verdict.allow("share state rolled back by an allowed loss");
+        } else {
+            verdict.fail(
+                guarantee,
+                format!("{}: {seen}", ghost.places().partition(place)),
+            );
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The share group of a scenario.
+
+use super::{Rule, Scenario};
+use crate::{
+    cluster::Cluster,
+    group::{OFFSETS_TOPIC, offsets_partition},
+    plan::Aim,
+    random::Streams,
+    share::{GROUP, LOCK_MS, STATE_TOPIC, SharePlan},
+    transaction::OUTPUT_TOPIC,
+    workload::{Target, share},
+};
+
+/// Broker properties of a scenario with a share group, unless it sets them itself.
+pub(super) const PROPERTIES: &[(&str, u32)] = &[
+    ("share.coordinator.state.topic.num.partitions", 1),
+    ("share.coordinator.write.timeout.ms", 2_000),
+    ("group.share.max.delivery.count.limit", 25),
+    ("group.share.min.record.lock.duration.ms", LOCK_MS),
+    ("group.share.record.lock.duration.ms", LOCK_MS),
+    ("group.share.min.heartbeat.interval.ms", 1_000),
+    ("group.share.heartbeat.interval.ms", 1_000),
+    ("group.share.min.session.timeout.ms", 4_000),
+    ("group.share.session.timeout.ms", 4_000),
+];
+
+impl Scenario {
+    /// Adds a share group that consumes all topics, and the committed output of [processors](Self::processors). Its members
+    /// accept, release, reject and renew records, stall beyond their locks, and crash.
+    ///
+    /// # Panics
+    ///
+    /// Panics without a member, or with a delivery limit outside 2 to 25.
+    #[must_use]
+    pub fn share_group(mut self, members: usize, delivery_limit: i16) -> Self {
+        assert!(members > 0, "a share group has a member");
+        assert!(
+            (2..=25).contains(&delivery_limit),
+            "the delivery limit is 2 to 25"
+        );
+        self.applications.share_group = Some((members, delivery_limit));
+        self
+    }
+
+    /// Aims a fault at the share coordinator. Call it after the last topic is added.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the scenario has a [share group](Self::share_group).
+    #[must_use]
+    pub fn share_coordinator(&self) -> Aim {
+        let plan = self.share_plan().expect("the scenario has a share group");
+        Aim::Leader {
+            place: plan.state.place.0,
+        }
+    }
+
+    pub(super) fn with_share_topic(self, factor: u8) -> Self {
+        if self.applications.share_group.is_none() {
+            return self;
+        }
+        self.topic(STATE_TOPIC, 1, Rule::Durable)
+            .replication(factor, factor.min(2))
+            .config("retention.ms", "-1")
+            .config("internal.segment.bytes", "65536")
+    }
+
+    pub(crate) fn share_plan(&self) -> Option<SharePlan> {
+        let (_, delivery_limit) = self.applications.share_group?;
+        let places = self.places();
+        let targets = |topic: &'static str| {
+            let all = places.all().map(|place| Target::new(&places, place));
+            all.filter(move |target| target.topic == topic)
+        };
+        Some(SharePlan {
+            nodes: self.brokers,
+            delivery_limit,
+            state: targets(STATE_TOPIC).next()?,
+            offsets: targets(OFFSETS_TOPIC).nth(offsets_partition(GROUP))?,
+            data: self
+                .targets()
+                .into_iter()
+                .chain(targets(OUTPUT_TOPIC))
+                .collect(),
+        })
+    }
+
+    /// Sets the group's configs before any member or fault starts.
+    pub(crate) fn configure_share_group(&self, cluster: &mut Cluster) {
+        if let Some(plan) = self.share_plan() {
+            cluster.add_application(share::configure(plan));
+        }
+    }
+
+    pub(super) fn start_share_members(&self, cluster: &mut Cluster, streams: Streams) {
+        let Some((plan, (members, _))) = self.share_plan().zip(self.applications.share_group)
+        else {
+            return;
+        };
+        for number in (1..).take(members) {
+            cluster.add_application(share::member(
+                plan.clone(),
+                number,
+                streams.numbered("share-member", number),
+            ));
+        }
+        cluster.add_application(share::administrator(
+            plan,
+            streams.stream("share-administrator"),
+        ));
+    }
+
+    pub(super) fn start_last_share_member(&self, cluster: &mut Cluster, streams: Streams) {
+        if let Some(plan) = self.share_plan() {
+            cluster.add_application(share::last_member(
+                plan,
+                streams.stream("last-share-member"),
+            ));
+        }
+    }
+}

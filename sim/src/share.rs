@@ -1,0 +1,65 @@
+//! The share group of a scenario, and its history.
+
+use std::ops::Range;
+
+use crate::{history::Place, time::SimTime, workload::Target};
+
+pub(crate) const GROUP: &str = "queue";
+pub(crate) const STATE_TOPIC: &str = "__share_group_state";
+pub(crate) const LOCK_MS: u32 = 2_000;
+
+/// What the members know of the scenario.
+#[derive(Clone, Debug)]
+pub(crate) struct SharePlan {
+    pub(crate) nodes: usize,
+    pub(crate) delivery_limit: i16,
+    /// The partitions whose leaders are the share coordinator and the group coordinator.
+    pub(crate) state: Target,
+    pub(crate) offsets: Target,
+    /// The partitions of plain clients, then those that transactions write.
+    pub(crate) data: Vec<Target>,
+}
+
+/// The values are those of the protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AcknowledgeType {
+    Accept = 1,
+    Release = 2,
+    Reject = 3,
+    Renew = 4,
+}
+
+/// Offsets of one partition, and what a member says of them.
+pub(crate) type Acknowledgement = (Place, Range<i64>, AcknowledgeType);
+
+/// What a member did or saw. It has one request in flight at a time; `sent` is when that left.
+#[derive(Clone, Debug)]
+pub(crate) enum ShareObservation {
+    /// A request for records of these partitions leaves.
+    Fetching(Vec<Place>),
+    /// Its response came.
+    Fetched(Vec<Place>),
+    /// It acquired records, each with this delivery count.
+    Delivered {
+        place: Place,
+        offsets: Range<i64>,
+        count: i16,
+        sent: SimTime,
+    },
+    Acknowledging(Vec<Acknowledgement>),
+    /// The response to an acknowledgement, in the session that delivered the records.
+    Acknowledged {
+        acknowledgement: Acknowledgement,
+        code: i16,
+        sent: SimTime,
+    },
+    /// A response broke a guarantee by itself.
+    Wrong {
+        guarantee: &'static str,
+        seen: String,
+    },
+    /// The last member cannot finish yet.
+    Waiting(String),
+    /// The group has no lag.
+    Final,
+}

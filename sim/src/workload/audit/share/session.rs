@@ -1,0 +1,258 @@
+//! A share session: the requests of one member on one connection.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use seedlog_core::protocol::{
+    KafkaUuid,
+    messages::{
+        self as m, share_acknowledge_request as acknowledge, share_fetch_request as fetch,
+        share_fetch_response::PartitionData,
+    },
+};
+
+use crate::{
+    batch,
+    history::Place,
+    share::{AcknowledgeType, Acknowledgement, GROUP, ShareObservation},
+    time::SimTime,
+    workload::audit::{
+        brokers::Brokers,
+        script::{Connection, Step, Stop, check, succeeded},
+        text,
+    },
+};
+
+const CLOSING_EPOCH: i32 = -1;
+
+/// Records that a member has acquired.
+pub(super) type Held = (Place, Range<i64>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Partition {
+    pub(super) place: Place,
+    pub(super) topic_id: KafkaUuid,
+    pub(super) index: i32,
+}
+
+pub(super) struct Session {
+    connection: Connection,
+    member: String,
+    epoch: i32,
+    partitions: Vec<Partition>,
+}
+
+/// Builds the `topics` of a request. Each of the two APIs has its own types for them.
+macro_rules! topics {
+    ($module:ident::{$topic:ident, $partition:ident}, $partitions:expr, $acknowledgements:expr) => {
+        $partitions
+            .chunk_by(|a, b| a.topic_id == b.topic_id)
+            .map(|partitions| {
+                let entry = |partition: &Partition| {
+                    let own = $acknowledgements
+                        .iter()
+                        .filter(|(place, ..)| *place == partition.place);
+                    let batches = own.map(|(_, offsets, kind)| {
+                        message!($module::AcknowledgementBatch {
+                            first_offset: offsets.start,
+                            last_offset: offsets.end - 1,
+                            acknowledge_types: vec![*kind as i8]
+                        })
+                    });
+                    message!($module::$partition {
+                        partition_index: partition.index,
+                        acknowledgement_batches: batches.collect()
+                    })
+                };
+                message!($module::$topic {
+                    topic_id: partitions[0].topic_id,
+                    partitions: partitions.iter().map(entry).collect()
+                })
+            })
+            .collect()
+    };
+}
+
+impl Session {
+    pub(super) const fn new(connection: Connection, member: String) -> Self {
+        Self {
+            connection,
+            member,
+            epoch: 0,
+            partitions: Vec::new(),
+        }
+    }
+
+    fn observe(&self, observation: ShareObservation) {
+        self.connection.io.observe_share(observation);
+    }
+
+    /// Returns the epoch of the next request, and when it leaves.
+    fn start(&mut self, acknowledgements: &[Acknowledgement]) -> (i32, SimTime) {
+        if !acknowledgements.is_empty() {
+            self.observe(ShareObservation::Acknowledging(acknowledgements.to_vec()));
+        }
+        self.epoch += 1;
+        (self.epoch - 1, self.connection.io.now())
+    }
+
+    fn place(&self, topic_id: KafkaUuid, index: i32) -> Step<Place> {
+        let mut partitions = self.partitions.iter();
+        let found =
+            partitions.find(|partition| (partition.topic_id, partition.index) == (topic_id, index));
+        found.map(|partition| partition.place).ok_or_else(|| {
+            Stop::Wrong(
+                "a response names only partitions of the session",
+                format!("{topic_id:?} {index}"),
+            )
+        })
+    }
+
+    fn observe_result(
+        &self,
+        acknowledgements: &[Acknowledgement],
+        place: Place,
+        code: i16,
+        sent: SimTime,
+    ) {
+        for acknowledgement in acknowledgements
+            .iter()
+            .filter(|(own, ..)| *own == place)
+            .cloned()
+        {
+            self.observe(ShareObservation::Acknowledged {
+                acknowledgement,
+                code,
+                sent,
+            });
+        }
+    }
+
+    pub(super) async fn fetch(
+        &mut self,
+        brokers: &mut Brokers,
+        partitions: &[Partition],
+        acknowledgements: &[Acknowledgement],
+    ) -> Step<Vec<Held>> {
+        let earlier = std::mem::replace(&mut self.partitions, partitions.to_vec());
+        let forgotten = earlier
+            .iter()
+            .filter(|partition| !partitions.contains(partition));
+        let forgotten = forgotten.map(|partition| {
+            message!(fetch::ForgottenTopic {
+                topic_id: partition.topic_id,
+                partitions: vec![partition.index]
+            })
+        });
+        let (share_session_epoch, sent) = self.start(acknowledgements);
+        let stream = &mut brokers.stream;
+        let version = *stream.pick(&[1, 2]);
+        let request = message!(m::ShareFetchRequestData {
+            group_id: Some(text(GROUP)),
+            member_id: Some(text(&self.member)),
+            share_session_epoch,
+            max_wait_ms: *stream.pick(&[0, 50, 300]),
+            min_bytes: 1,
+            max_bytes: *stream.pick(&[500, 20_000, 100_000]),
+            max_records: *stream.pick(&[3, 50, 500, 500]),
+            batch_size: 500,
+            share_acquire_mode: i8::from(version == 2 && stream.one_in(2)),
+            topics: topics!(fetch::{FetchTopic, FetchPartition}, partitions, acknowledgements),
+            forgotten_topics_data: forgotten.collect()
+        });
+        let places: Vec<Place> = partitions.iter().map(|partition| partition.place).collect();
+        self.observe(ShareObservation::Fetching(places.clone()));
+        let response = self.connection.call(version, &request).await?;
+        self.observe(ShareObservation::Fetched(places));
+        succeeded(response.error_code)?;
+        let mut held = Vec::new();
+        for topic in &response.responses {
+            for found in &topic.partitions {
+                let place = self.place(topic.topic_id, found.partition_index)?;
+                self.observe_result(acknowledgements, place, found.acknowledge_error_code, sent);
+                if found.error_code != 0 {
+                    brokers.forget(place);
+                }
+                held.extend(self.take_records(brokers, place, found, sent)?);
+            }
+        }
+        let count: i64 = held
+            .iter()
+            .map(|(_, offsets)| offsets.end - offsets.start)
+            .sum();
+        let is_within = request.share_acquire_mode == 0 || count <= request.max_records.into();
+        check(
+            is_within,
+            "with record_limit, a response has at most MaxRecords",
+            (count, request.max_records),
+        )?;
+        Ok(held)
+    }
+
+    fn take_records(
+        &self,
+        brokers: &Brokers,
+        place: Place,
+        found: &PartitionData,
+        sent: SimTime,
+    ) -> Step<Vec<Held>> {
+        let records = batch::decode(found.records.as_deref().unwrap_or_default());
+        let intact: BTreeSet<i64> = records
+            .iter()
+            .filter(|record| record.value.is_some())
+            .map(|record| record.offset)
+            .collect();
+        let mut held = Vec::new();
+        for acquired in &found.acquired_records {
+            let (offsets, count) = (
+                acquired.first_offset..acquired.last_offset + 1,
+                acquired.delivery_count,
+            );
+            let has_records = offsets.clone().all(|offset| intact.contains(&offset));
+            check(
+                has_records,
+                "a response has the records that it acquires",
+                (place, &offsets),
+            )?;
+            brokers.count(if count > 1 {
+                "share-redelivery"
+            } else {
+                "share-delivery"
+            });
+            held.push((place, offsets.clone()));
+            self.observe(ShareObservation::Delivered {
+                place,
+                offsets,
+                count,
+                sent,
+            });
+        }
+        Ok(held)
+    }
+
+    pub(super) async fn acknowledge(&mut self, acknowledgements: &[Acknowledgement]) -> Step {
+        let (share_session_epoch, sent) = self.start(acknowledgements);
+        let request = message!(m::ShareAcknowledgeRequestData {
+            group_id: Some(text(GROUP)),
+            member_id: Some(text(&self.member)),
+            share_session_epoch,
+            is_renew_ack: acknowledgements
+                .iter()
+                .any(|(.., kind)| *kind == AcknowledgeType::Renew),
+            topics: topics!(acknowledge::{AcknowledgeTopic, AcknowledgePartition}, self.partitions, acknowledgements)
+        });
+        let response = self.connection.call(2, &request).await?;
+        succeeded(response.error_code)?;
+        for topic in &response.responses {
+            for found in &topic.partitions {
+                let place = self.place(topic.topic_id, found.partition_index)?;
+                self.observe_result(acknowledgements, place, found.error_code, sent);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn close(mut self, acknowledgements: &[Acknowledgement]) -> Step {
+        self.epoch = CLOSING_EPOCH;
+        self.acknowledge(acknowledgements).await
+    }
+}
