@@ -32,6 +32,7 @@ mod produce_batches;
 mod produce_limits;
 mod reassignments;
 mod replace_configs;
+mod share;
 mod transactions;
 
 use std::{collections::BTreeSet, ops::RangeInclusive};
@@ -41,9 +42,10 @@ use serde_json::{Value, json};
 use crate::{run::Run, schema::Schemas};
 
 /// The APIs of this suite.
-const APIS: [&str; 35] = [
+const APIS: [&str; 47] = [
     "AddOffsetsToTxn",
     "AddPartitionsToTxn",
+    "AlterShareGroupOffsets",
     "ApiVersions",
     "ConsumerGroupDescribe",
     "ConsumerGroupHeartbeat",
@@ -51,12 +53,15 @@ const APIS: [&str; 35] = [
     "CreateTopics",
     "DeleteGroups",
     "DeleteRecords",
+    "DeleteShareGroupOffsets",
+    "DeleteShareGroupState",
     "DeleteTopics",
     "DescribeCluster",
     "DescribeConfigs",
     "DescribeGroups",
     "DescribeProducers",
     "DescribeQuorum",
+    "DescribeShareGroupOffsets",
     "DescribeTransactions",
     "ElectLeaders",
     "EndTxn",
@@ -65,6 +70,7 @@ const APIS: [&str; 35] = [
     "Heartbeat",
     "IncrementalAlterConfigs",
     "InitProducerId",
+    "InitializeShareGroupState",
     "JoinGroup",
     "LeaveGroup",
     "ListGroups",
@@ -75,8 +81,15 @@ const APIS: [&str; 35] = [
     "OffsetDelete",
     "OffsetFetch",
     "Produce",
+    "ReadShareGroupState",
+    "ReadShareGroupStateSummary",
+    "ShareAcknowledge",
+    "ShareFetch",
+    "ShareGroupDescribe",
+    "ShareGroupHeartbeat",
     "SyncGroup",
     "TxnOffsetCommit",
+    "WriteShareGroupState",
 ];
 
 /// A named script; the name is a claim with the API and version in front.
@@ -137,6 +150,7 @@ pub(crate) fn all(schemas: &Schemas) -> Vec<Case> {
     idempotence::add(&mut cases);
     groups::add(&mut cases);
     transactions::add(&mut cases);
+    share::add(&mut cases);
     cases.check();
     cases.list
 }

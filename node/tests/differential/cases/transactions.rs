@@ -36,6 +36,16 @@ pub(super) fn await_coordinator(run: &mut Run<'_>) {
     run.exchange_until("ListTransactions", 0, &json!({}), is_final);
 }
 
+/// Writes two records to partition 0 and aborts them, and then commits two more.
+pub(super) fn abort_and_commit(run: &mut Run<'_>, topic: &str) {
+    let mut producer = Producer::new(run);
+    topic.clone_into(&mut producer.topic);
+    for commit in [false, true] {
+        producer.produce(run, 12, 0);
+        producer.end(run, 5, commit);
+    }
+}
+
 /// A transactional producer with a topic of two partitions.
 #[derive(Clone)]
 struct Producer {
