@@ -63,6 +63,8 @@ impl Cluster {
                  listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT\n\
                  listeners=PLAINTEXT://{plain},SSL://{tls},CONTROLLER://{controller}\nssl.keystore.type=PEM\nssl.keystore.location={}\n\
                  transaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\ntransaction.state.log.num.partitions=1\n\
+                 offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\nshare.coordinator.state.topic.num.partitions=1\n\
+                 share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
                  log.segment.delete.delay.ms=100\nlog.initial.task.delay.ms=100\n",
                 voters.join(","),
                 pem.display()

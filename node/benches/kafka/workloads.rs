@@ -40,6 +40,11 @@ const CPU: Metric = Metric {
     unit: "CPU s/GB",
     of: |sample| sample.cpu_per_unit() * 1e9,
 };
+/// For workloads with records of 100 bytes.
+const CPU_PER_RECORD: Metric = Metric {
+    unit: "CPU µs/record",
+    of: |sample| sample.cpu_per_unit() * 100.0 * 1e6,
+};
 const RSS: Metric = Metric {
     unit: "RSS MiB",
     of: |sample| sample.rss_mib,
@@ -115,6 +120,13 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     Workload {
         name: "Consume",
         flags: &["-mode=consume"],
+        ..BASE
+    },
+    Workload {
+        name: "Accept in a share group, 100-byte records",
+        flags: &["-mode=share", "-size=100"],
+        policies: &[NO_FSYNC, DEFAULTS],
+        metrics: &[THROUGHPUT, CPU_PER_RECORD],
         ..BASE
     },
     Workload {

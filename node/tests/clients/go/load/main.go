@@ -27,7 +27,7 @@ var (
 	brokers    = flag.String("brokers", "", "bootstrap servers")
 	topic      = flag.String("topic", "", "an existing topic")
 	partitions = flag.Int("partitions", 1, "its partition count")
-	mode       = flag.String("mode", "produce", "produce, consume, latency, mixed or commit; write or read, for one record per partition")
+	mode       = flag.String("mode", "produce", "produce, consume, share, latency, mixed or commit; write or read, for one record per partition")
 	size       = flag.Int("size", 1000, "bytes per record")
 	codec      = flag.String("codec", "none", "none, lz4 or zstd")
 	ca         = flag.String("ca", "", "a PEM file of trusted certificates; enables TLS")
@@ -210,6 +210,8 @@ func main() {
 		measured = produce(client, ready(), *duration)
 	case "consume":
 		measured = consume(produce(client, time.Now(), 2*time.Second).Bytes, *duration)
+	case "share":
+		measured = share(client)
 	case "latency":
 		measured = latency(client, ready())
 	case "mixed":
