@@ -31,17 +31,18 @@ pub(crate) const ALL: [(&str, Scenario); 4] = [
 ];
 
 /// The levels of the first release, which does not report them itself.
-const FIRST_LEVELS: [i16; 3] = [1, 0, 0];
-const NEW_LEVELS: [i16; 3] = [4, 1, 2];
+const FIRST_LEVELS: [i16; 4] = [1, 0, 0, 0];
+const NEW_LEVELS: [i16; 4] = [4, 1, 2, 1];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn levels(address: SocketAddr) -> [i16; 3] {
+fn levels(address: SocketAddr) -> [i16; 4] {
     features::levels_of(
         address,
         [
             "seedlog.metadata.version",
             "group.version",
             "transaction.version",
+            "share.version",
         ],
     )
 }
@@ -53,7 +54,7 @@ fn old_binary() -> PathBuf {
 }
 
 /// The levels at which the old release starts a cluster.
-static OLD_LEVELS: LazyLock<[i16; 3]> = LazyLock::new(|| {
+static OLD_LEVELS: LazyLock<[i16; 4]> = LazyLock::new(|| {
     let directory = paths::temp_dir();
     let mut site = Site::new(directory.path(), None, "");
     site.install(&old_binary());
