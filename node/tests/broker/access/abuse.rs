@@ -67,10 +67,14 @@ impl Meter {
 }
 
 /// Starts a node with state that a request can multiply: records, offsets, a group member, a transaction and ACLs.
-fn populated(dir: &Path) -> Node {
+fn populated(dir: &Path, api: ApiKey) -> Node {
     let node = Node::start(dir, "");
     node.client("admin").append(TOPIC.1, &[1; 100_000]).unwrap();
-    node.send::<m::OffsetCommitRequestData>("admin", 8, Style::Both);
+    if generator::is_share(api) {
+        node.create_share_group();
+    } else {
+        node.send::<m::OffsetCommitRequestData>("admin", 8, Style::Both);
+    }
     node.send::<m::ConsumerGroupHeartbeatRequestData>("admin", 1, Style::Valid(1));
     node.send::<m::InitProducerIdRequestData>("admin", 4, Style::Valid(0));
     node.send::<m::AddPartitionsToTxnRequestData>("admin", 3, Style::Both);
@@ -81,7 +85,7 @@ fn populated(dir: &Path) -> Node {
 
 fn send(api: ApiKey, style: Style) -> Result<(), String> {
     let dir = temp_dir();
-    let node = populated(dir.path());
+    let node = populated(dir.path(), api);
     let seed = if let Style::Abusive(seed) = style {
         seed
     } else {

@@ -63,6 +63,14 @@ const RULES: &[(ApiKey, Permissions, Errors)] = rules! {
     OffsetFetchRequestData [DESCRIBE GROUP, DESCRIBE TOPIC]
     OffsetDeleteRequestData [DELETE GROUP, READ TOPIC]
     ConsumerGroupHeartbeatRequestData [READ GROUP, DESCRIBE TOPIC]
+    ShareGroupHeartbeatRequestData [READ GROUP, DESCRIBE TOPIC]
+    ShareGroupDescribeRequestData [DESCRIBE GROUP]
+    ShareFetchRequestData [READ GROUP, READ TOPIC]
+    DescribeShareGroupOffsetsRequestData [DESCRIBE GROUP, DESCRIBE TOPIC]
+    // These three also need Read on their topics, which the `share` module tests.
+    ShareAcknowledgeRequestData [READ GROUP]
+    AlterShareGroupOffsetsRequestData [READ GROUP]
+    DeleteShareGroupOffsetsRequestData [DELETE GROUP]
     InitProducerIdRequestData [WRITE TXN]
     EndTxnRequestData [WRITE TXN]
     AddPartitionsToTxnRequestData [WRITE TXN, WRITE TOPIC]
@@ -88,6 +96,11 @@ const RULES: &[(ApiKey, Permissions, Errors)] = rules! {
     RemoveRaftVoterRequestData [ALTER CLUSTER]
     AlterUserScramCredentialsRequestData [ALTER CLUSTER]
     WriteTxnMarkersRequestData [CLUSTER_ACTION CLUSTER]
+    InitializeShareGroupStateRequestData [CLUSTER_ACTION CLUSTER]
+    ReadShareGroupStateRequestData [CLUSTER_ACTION CLUSTER]
+    WriteShareGroupStateRequestData [CLUSTER_ACTION CLUSTER]
+    DeleteShareGroupStateRequestData [CLUSTER_ACTION CLUSTER]
+    ReadShareGroupStateSummaryRequestData [CLUSTER_ACTION CLUSTER]
     EnvelopeRequestData [CLUSTER_ACTION CLUSTER]
     AlterPartitionRequestData [CLUSTER_ACTION CLUSTER]
     BrokerRegistrationRequestData [CLUSTER_ACTION CLUSTER]
@@ -337,11 +350,17 @@ fn denied_entries_do_not_fail_the_rest_of_a_request() {
     let names = |bytes: &[u8], name: &[u8]| bytes.windows(name.len()).any(|it| it == name);
     let (mut apis, second_id) = (BTreeSet::new(), node.topic_ids[1]);
     for case in cases() {
-        // The lists of these three have no result per resource.
+        // The lists of the first four have no result per resource. The `share` module tests the others.
         if case.needs.iter().all(|need| need.1 == CLUSTER)
             || matches!(
                 case.api,
-                ApiKey::JoinGroup | ApiKey::LeaveGroup | ApiKey::ConsumerGroupHeartbeat
+                ApiKey::JoinGroup
+                    | ApiKey::LeaveGroup
+                    | ApiKey::ConsumerGroupHeartbeat
+                    | ApiKey::ShareGroupHeartbeat
+                    | ApiKey::ShareAcknowledge
+                    | ApiKey::AlterShareGroupOffsets
+                    | ApiKey::DeleteShareGroupOffsets
             )
         {
             continue;
@@ -365,7 +384,7 @@ fn denied_entries_do_not_fail_the_rest_of_a_request() {
             apis.insert(case.api);
         }
     }
-    assert_eq!(apis.len(), 24, "{apis:?}");
+    assert_eq!(apis.len(), 27, "{apis:?}");
     assert_eq!(node.topic_ids[1], second_id, "the second topic was deleted");
     assert!(node.client("admin").values(TOPICS[1]).is_empty());
 }

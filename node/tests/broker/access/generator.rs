@@ -87,6 +87,10 @@ pub(super) enum Style {
 /// A field's parent, its name, and the way in which it is abused.
 pub(super) type Choice = (&'static str, &'static str, &'static str);
 
+pub(super) fn is_share(api: ApiKey) -> bool {
+    api.spec().name.contains("Share")
+}
+
 /// The position of a value in a request.
 #[derive(Clone, Copy, Default)]
 struct Scope {
@@ -254,6 +258,10 @@ impl Generator {
             || matches!(
                 (self.api, name),
                 (_, "ForgottenTopics" | "Deletions")
+                    | (
+                        ApiKey::ShareFetch,
+                        "ForgottenTopicsData" | "AcknowledgementBatches"
+                    )
                     | (ApiKey::CreateTopics, "Assignments")
                     | (ApiKey::ConsumerGroupHeartbeat, "TopicPartitions")
             );
@@ -307,7 +315,7 @@ impl Generator {
             "Value" => 1e9_f64.to_bits().cast_signed(),
             "NumPartitions" | "ReplicationFactor" | "BrokerIds" | "Replicas" | "Mechanism"
             | "EndpointType" | "UpgradeType" => 1,
-            "MaxBytes" | "ResponsePartitionLimit" => 1 << 20,
+            "MaxBytes" | "MaxRecords" | "ResponsePartitionLimit" => 1 << 20,
             "Iterations" => 4096,
             _ if name.ends_with("imeoutMs") => 60_000,
             _ if name.starts_with("Include")
@@ -340,13 +348,19 @@ impl Generator {
             {
                 "retention.bytes".to_owned()
             }
-            (_, "TopicName") if scope.parent != "Cursor" => "__cluster_metadata".to_owned(),
+            (_, "TopicName") if scope.parent != "Cursor" && !is_share(self.api) => {
+                "__cluster_metadata".to_owned()
+            }
             (_, "Value") => "1000000000".to_owned(),
             (_, "CommittedMetadata") => "m".repeat(if scope.is_in_long_array { 1 } else { 4000 }),
             (_, "EntityType") => "user".to_owned(),
             ("Ops", "Key") => "producer_byte_rate".to_owned(),
             (_, "Principal" | "PrincipalFilter") => "User:other".to_owned(),
-            (_, "MemberId") if self.api != ApiKey::ConsumerGroupHeartbeat => String::new(),
+            (_, "MemberId")
+                if self.api != ApiKey::ConsumerGroupHeartbeat && !is_share(self.api) =>
+            {
+                String::new()
+            }
             _ if name.contains("TransactionalId") => numbered(TRANSACTIONS),
             _ if name.starts_with("Group") || self.api == ApiKey::FindCoordinator => {
                 numbered(GROUPS)

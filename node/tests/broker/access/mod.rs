@@ -5,6 +5,7 @@ mod every_api;
 mod generator;
 mod nodes;
 mod quotas;
+mod share;
 mod visibility;
 
 use std::{fs, net::SocketAddr, path::Path};
@@ -68,6 +69,8 @@ impl Node {
              authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin\n\
              offsets.topic.replication.factor=1\ntransaction.state.log.replication.factor=1\ntransaction.state.log.min.isr=1\n\
              offsets.topic.num.partitions=2\ntransaction.state.log.num.partitions=2\ngroup.initial.rebalance.delay.ms=0\n\
+             share.coordinator.state.topic.replication.factor=1\nshare.coordinator.state.topic.min.isr=1\n\
+             share.coordinator.state.topic.num.partitions=2\n\
              group.consumer.assignment.interval.ms=0\nlog.retention.ms=-1\n{more}"
         );
         let site = Site::with(dir, broker, &settings);
@@ -99,6 +102,16 @@ impl Node {
     fn create_topics(&mut self) {
         let response = self.send::<m::MetadataRequestData>("admin", 12, Style::Both);
         self.topic_ids = [0, 1].map(|at| response.topics[at].topic_id.to_bytes());
+    }
+
+    /// Makes the first of [`GROUPS`] a share group that starts at offset 0 of both topics.
+    fn create_share_group(&self) {
+        eventually("a share group", || {
+            let response =
+                self.send::<m::AlterShareGroupOffsetsRequestData>("admin", 0, Style::Both);
+            let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+            (response.error_code == 0 && partitions.all(|it| it.error_code == 0)).then_some(())
+        });
     }
 
     fn connect(&self, listener: Listener) -> Connection {
