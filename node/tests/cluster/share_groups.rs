@@ -197,13 +197,13 @@ fn position(word: &str) -> (usize, usize) {
 
 pub(crate) fn consumers_leaders_and_coordinators_killed(setting: &Setting) -> String {
     let tools = tools::install("client-tools", "clients");
-    let mut trio = Trio::with(&setting.folder, SESSION_TIMEOUT_MS, None, SETTINGS);
+    let directory = |name: &str| setting.directory(0).with_file_name(name);
+    let mut trio = Trio::with(&directory("nodes"), SESSION_TIMEOUT_MS, None, SETTINGS);
     trio.start(&[1, 2, 3]);
     configure_group(&trio);
     // A node that knows the topic also knows the group's configs.
     trio.create(TOPIC, 2, &[]);
-    let applications =
-        Applications::new(&tools, &trio.addresses(), &setting.folder.join("clients"));
+    let applications = Applications::new(&tools, &trio.addresses(), &directory("clients"));
     let mut group = Group::start(&applications);
     await_assignments(&trio, &mut group);
 
