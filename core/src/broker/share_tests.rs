@@ -88,7 +88,7 @@ impl Member {
     }
 
     fn fetch(&mut self, host: &mut Host, accepted: Option<(i64, i64)>) -> Vec<Acquired> {
-        let response = host.ask(2, &self.request(accepted));
+        let response = host.poll(2, &self.request(accepted));
         assert_eq!(response.error_code, 0, "{response:?}");
         let partitions = response
             .responses
@@ -101,12 +101,6 @@ impl Member {
             .map(|it| (it.first_offset, it.last_offset, it.delivery_count))
             .collect()
     }
-
-    /// Without a wait, the first fetch only starts to load the share partition.
-    fn first_fetch(&mut self, host: &mut Host) -> Vec<Acquired> {
-        assert_eq!(self.fetch(host, None), []);
-        self.fetch(host, None)
-    }
 }
 
 /// The group starts at offset 1, and six records follow.
@@ -115,7 +109,7 @@ fn started() -> (Host, Member) {
     host.create("orders");
     host.produce("orders", -1, &["before"]);
     let mut member = Member::join(&mut host, "a");
-    assert_eq!(member.first_fetch(&mut host), []);
+    assert_eq!(member.fetch(&mut host, None), []);
     host.produce("orders", -1, &["1", "2", "3", "4", "5", "6"]);
     (host, member)
 }
@@ -124,7 +118,7 @@ fn started() -> (Host, Member) {
 fn start_offset_survives_a_crash_before_the_first_delivery() {
     let host = &mut Host::start(started().0.kill(), 2, &PROPERTIES);
     host.end_offset("orders");
-    assert_eq!(Member::join(host, "a").first_fetch(host), [(1, 2, 1)]);
+    assert_eq!(Member::join(host, "a").fetch(host, None), [(1, 2, 1)]);
 }
 
 #[test]
@@ -137,7 +131,7 @@ fn crash_keeps_the_accepts_and_frees_the_locks() {
     let host = &mut Host::start(host.kill(), 2, &PROPERTIES);
     host.end_offset("orders");
     let mut c = Member::join(host, "c");
-    assert_eq!(c.first_fetch(host), [(1, 2, 1)]);
+    assert_eq!(c.fetch(host, None), [(1, 2, 1)]);
     assert_eq!(c.fetch(host, Some((1, 2))), [(5, 6, 1)]);
     assert_eq!(c.fetch(host, Some((5, 6))), []);
 }
@@ -149,7 +143,7 @@ fn expired_lock_goes_to_another_member_and_cannot_be_acknowledged() {
     assert_eq!(a.fetch(&mut host, None), [(1, 2, 1)]);
     host.wait(30_000);
     assert_eq!(b.fetch(&mut host, None), [(1, 2, 2)]);
-    let response = host.ask(2, &a.request(Some((1, 2))));
+    let response = host.poll(2, &a.request(Some((1, 2))));
     assert_eq!(
         response.responses[0].partitions[0].acknowledge_error_code,
         ErrorCode::InvalidRecordState.code()
@@ -166,7 +160,7 @@ fn sessions_are_bounded_and_count_their_requests() {
         session_epoch,
     };
     let mut error = |member: &mut Member| {
-        ErrorCode::from_code(host.ask(2, &member.request(None)).error_code).unwrap()
+        ErrorCode::from_code(host.poll(2, &member.request(None)).error_code).unwrap()
     };
     assert_eq!(error(&mut member("b", 1)), ErrorCode::ShareSessionNotFound);
     assert_eq!(error(&mut member("b", 0)), ErrorCode::None);
@@ -186,7 +180,7 @@ fn write_of_an_earlier_leader_moves_nothing() {
     let host = &mut Host::start(started().0.kill(), 2, &PROPERTIES);
     host.end_offset("orders");
     let mut member = Member::join(host, "a");
-    assert_eq!(member.first_fetch(host), [(1, 2, 1)]);
+    assert_eq!(member.fetch(host, None), [(1, 2, 1)]);
     let partition = write::PartitionData::default()
         .with_state_epoch(-1)
         .with_leader_epoch(0)
@@ -212,7 +206,7 @@ fn session_cannot_be_filled_with_partitions_that_do_not_exist() {
         request.topics[0].partitions = (1..=count)
             .map(|index| FetchPartition::default().with_partition_index(index))
             .collect();
-        ErrorCode::from_code(host.ask(2, &request).error_code).unwrap()
+        ErrorCode::from_code(host.poll(2, &request).error_code).unwrap()
     };
     assert_eq!(error(1_000), ErrorCode::None);
     assert_eq!(error(1_001), ErrorCode::ShareSessionLimitReached);

@@ -320,6 +320,17 @@ impl Host {
         Some(decode_response::<R>(version, &answer.slice(4..)).unwrap().1)
     }
 
+    /// Like [`Self::ask`], for a request whose wait of 0 ms ends with the next timeout.
+    pub(super) fn poll<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
+        self.ask_on(CLIENT, version, request).unwrap_or_else(|| {
+            self.wait(0);
+            let response = self.sent.pop_front().expect("a response at the timeout");
+            decode_response::<R>(version, &response.slice(4..))
+                .unwrap()
+                .1
+        })
+    }
+
     pub(super) fn wait(&mut self, millis: u64) {
         self.now.instant = self.now.instant.plus_millis(millis);
         while self

@@ -13,7 +13,7 @@ use super::{DeliveryState, Progress, ShareSettings, StateBatch};
 use crate::{ids::Offset, protocol::ErrorCode, time::Instant};
 
 /// A batch is acquired whole even beyond `share.partition.max.record.locks`, but only up to this window. It keeps the stored
-/// state below 400 kB.
+/// state to about 400 kB.
 const RECORDS_MAX: i64 = 20_000;
 
 const GAP: i8 = 0;
@@ -272,10 +272,8 @@ impl Window {
                 RECORDS_MAX
             };
             let span = self.spans_in(first..first + 1).next();
-            let (end, deliveries) = span
-                .map_or((self.start.saturating_add(room), 0), |(_, span)| {
-                    (span.end, span.deliveries)
-                });
+            let fresh = (self.start.saturating_add(room), 0);
+            let (end, deliveries) = span.map_or(fresh, |(_, span)| (span.end, span.deliveries));
             if (claim.is_exact && claim.is_full())
                 || !claim.admits(deliveries, end - first, settings.delivery_limit)
             {

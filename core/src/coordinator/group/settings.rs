@@ -16,11 +16,8 @@ pub(super) struct Settings {
     pub(super) classic_max_size: usize,
     pub(super) initial_rebalance_delay_ms: i32,
     consumer_protocol: bool,
-    pub(super) consumer_max_size: usize,
-    pub(super) session_timeout: GroupSetting,
-    pub(super) heartbeat_interval: GroupSetting,
-    pub(super) assignment_interval: GroupSetting,
-    pub(super) share: ShareGroupSettings,
+    pub(super) consumer: ProtocolSettings,
+    pub(super) share: ProtocolSettings,
     /// Never empty; the first is the default.
     pub(super) assignors: Vec<Assignor>,
     pub(super) migration: MigrationPolicy,
@@ -50,7 +47,15 @@ impl Settings {
         let int = |name: &str| i32::try_from(long(name)).unwrap_or(i32::MAX);
         let size = |name: &str| usize::try_from(long(name)).unwrap_or(0);
         let text = |name: &str| layers.broker_value(name).text.unwrap_or_default();
-        let per_group = |name: &str| GroupSetting::new(&layers, name);
+        let protocol = |kind: &str| {
+            let per_group = |name: &str| GroupSetting::new(&layers, &format!("{kind}.{name}"));
+            ProtocolSettings {
+                max_size: size(&format!("group.{kind}.max.size")),
+                session_timeout: per_group("session.timeout.ms"),
+                heartbeat_interval: per_group("heartbeat.interval.ms"),
+                assignment_interval: per_group("assignment.interval.ms"),
+            }
+        };
         let names = text("group.consumer.assignors");
         let mut assignors: Vec<Assignor> =
             names.split(',').filter_map(Assignor::configured).collect();
@@ -64,16 +69,8 @@ impl Settings {
             classic_max_size: size("group.max.size"),
             initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
             consumer_protocol: text("group.coordinator.rebalance.protocols").contains("consumer"),
-            consumer_max_size: size("group.consumer.max.size"),
-            session_timeout: per_group("consumer.session.timeout.ms"),
-            heartbeat_interval: per_group("consumer.heartbeat.interval.ms"),
-            assignment_interval: per_group("consumer.assignment.interval.ms"),
-            share: ShareGroupSettings {
-                max_size: size("group.share.max.size"),
-                session_timeout: per_group("share.session.timeout.ms"),
-                heartbeat_interval: per_group("share.heartbeat.interval.ms"),
-                assignment_interval: per_group("share.assignment.interval.ms"),
-            },
+            consumer: protocol("consumer"),
+            share: protocol("share"),
             assignors,
             migration: MigrationPolicy {
                 upgrade: matches!(policy.as_str(), "bidirectional" | "upgrade"),
@@ -115,8 +112,9 @@ impl Settings {
     }
 }
 
+/// Those that KIP-848 and share groups each have.
 #[derive(Debug)]
-pub(super) struct ShareGroupSettings {
+pub(super) struct ProtocolSettings {
     pub(super) max_size: usize,
     pub(super) session_timeout: GroupSetting,
     pub(super) heartbeat_interval: GroupSetting,

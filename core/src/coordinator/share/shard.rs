@@ -103,25 +103,7 @@ impl StateShard {
             number: stored.map_or(0, |it| it.number.wrapping_add(1)),
             ..next
         };
-        let (encoded_key, value) = (
-            records::encode_key(&key),
-            next.encode(context.now.wall.as_millis()),
-        );
-        let (bytes, limit) = (encoded_key.len() + value.len(), context.max_record_bytes);
-        if bytes > limit {
-            let message = format!(
-                "cannot write {bytes} bytes: max.message.bytes of __share_group_state allows {limit}"
-            );
-            effects.events.push(Event::GroupWarning {
-                group: key.group.to_string(),
-                message,
-            });
-            return Err(ErrorCode::UnknownServerError);
-        }
-        effects.records.push(ShardRecord {
-            key: encoded_key,
-            value: Some(value),
-        });
+        write(context, &key, &next, effects)?;
         let progress = if is_read {
             next.progress.clone()
         } else {
@@ -153,11 +135,40 @@ impl StateShard {
             .snapshots
             .keys()
             .filter(|key| context.image.topic_by_id(key.partition.0).is_none());
-        for key in deleted.cloned().collect::<Vec<ShareKey>>() {
+        let deleted: Vec<ShareKey> = deleted.cloned().collect();
+        for key in deleted {
             effects.records.push(tombstone(&key));
             self.set(key, None);
         }
     }
+}
+
+fn write(
+    context: &ShardContext<'_>,
+    key: &ShareKey,
+    snapshot: &Snapshot,
+    effects: &mut Effects,
+) -> Result<(), ErrorCode> {
+    let (encoded_key, value) = (
+        records::encode_key(key),
+        snapshot.encode(context.now.wall.as_millis()),
+    );
+    let (bytes, limit) = (encoded_key.len() + value.len(), context.max_record_bytes);
+    if bytes > limit {
+        let message = format!(
+            "cannot write {bytes} bytes: max.message.bytes of __share_group_state allows {limit}"
+        );
+        effects.events.push(Event::GroupWarning {
+            group: key.group.to_string(),
+            message,
+        });
+        return Err(ErrorCode::UnknownServerError);
+    }
+    effects.records.push(ShardRecord {
+        key: encoded_key,
+        value: Some(value),
+    });
+    Ok(())
 }
 
 fn tombstone(key: &ShareKey) -> ShardRecord {

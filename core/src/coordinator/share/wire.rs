@@ -106,6 +106,41 @@ pub(super) const fn api_of(op: &StateOp) -> ApiKey {
     }
 }
 
+fn read_entry(partition: i32, op: &StateOp) -> read::PartitionData {
+    let StateOp::Read {
+        leader_epoch,
+        epochs,
+    } = op
+    else {
+        unreachable!("one API per request")
+    };
+    let mut data = with!(read::PartitionData {
+        partition,
+        leader_epoch: leader_epoch.0
+    });
+    leader_epochs::attach(&mut data, epochs);
+    data
+}
+
+fn write_entry(partition: i32, op: &StateOp) -> write::PartitionData {
+    let StateOp::Write {
+        state_epoch,
+        leader_epoch,
+        progress,
+    } = op
+    else {
+        unreachable!("one API per request")
+    };
+    with!(write::PartitionData {
+        partition,
+        state_epoch: *state_epoch,
+        leader_epoch: leader_epoch.0,
+        start_offset: progress.start(),
+        delivery_complete_count: progress.complete_count(),
+        state_batches: batches!(to write, progress),
+    })
+}
+
 /// Builds the request for operations of one API.
 pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBody {
     let group_id = KafkaString::from(group.to_owned());
@@ -131,45 +166,14 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
             }))
         }
         StateOp::Read { .. } => {
-            let topics = by_topic!(ops, read::ReadStateData, |partition, op: &&StateOp| {
-                let StateOp::Read {
-                    leader_epoch,
-                    epochs,
-                } = op
-                else {
-                    unreachable!("one API per request")
-                };
-                let mut data = with!(read::PartitionData {
-                    partition,
-                    leader_epoch: leader_epoch.0
-                });
-                leader_epochs::attach(&mut data, epochs);
-                data
-            });
+            let topics = by_topic!(ops, read::ReadStateData, read_entry);
             RequestBody::ReadShareGroupState(with!(m::ReadShareGroupStateRequestData {
                 group_id,
                 topics
             }))
         }
         StateOp::Write { .. } => {
-            let topics = by_topic!(ops, write::WriteStateData, |partition, op: &&StateOp| {
-                let StateOp::Write {
-                    state_epoch,
-                    leader_epoch,
-                    progress,
-                } = op
-                else {
-                    unreachable!("one API per request")
-                };
-                with!(write::PartitionData {
-                    partition,
-                    state_epoch: *state_epoch,
-                    leader_epoch: leader_epoch.0,
-                    start_offset: progress.start(),
-                    delivery_complete_count: progress.complete_count(),
-                    state_batches: batches!(to write, progress),
-                })
-            });
+            let topics = by_topic!(ops, write::WriteStateData, write_entry);
             RequestBody::WriteShareGroupState(with!(m::WriteShareGroupStateRequestData {
                 group_id,
                 topics

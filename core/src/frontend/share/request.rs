@@ -62,7 +62,7 @@ impl Results {
     /// Takes the result of applying acknowledgements. After a success, [`Self::on_written`] follows.
     pub(super) fn acknowledge(&mut self, partition: PartitionId, result: Result<(), Failure>) {
         let entry = self.partitions.entry(partition).or_default();
-        entry.acknowledge_error = entry.acknowledge_error.or(result.err());
+        entry.acknowledge_error = entry.acknowledge_error.or_else(|| result.err());
         self.writes += usize::from(result.is_ok());
     }
 

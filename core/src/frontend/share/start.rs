@@ -110,7 +110,7 @@ fn invalid(message: &'static str) -> Rejection {
 
 fn start_fetch(
     frontend: &mut Frontend,
-    services: &mut Services<'_>,
+    services: &Services<'_>,
     call: Call,
     context: &RequestContext,
     body: &ShareFetchRequestData,

@@ -37,7 +37,7 @@ impl Admission {
 
 impl ConsumerGroup {
     pub(super) fn check_size(&self, step: &Step<'_>, id: &str) -> Result<(), Rejection> {
-        let limit = step.settings.consumer_max_size;
+        let limit = step.settings.consumer.max_size;
         if self.len() < limit || self.roster.members.contains_key(id) {
             return Ok(());
         }

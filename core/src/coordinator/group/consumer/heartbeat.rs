@@ -154,7 +154,7 @@ impl ConsumerGroup {
         Ok(Response {
             member_id: Some(text(&id)),
             member_epoch: current.epoch,
-            heartbeat_interval_ms: step.setting(&step.settings.heartbeat_interval),
+            heartbeat_interval_ms: step.setting(&step.settings.consumer.heartbeat_interval),
             assignment: (changed || full_request).then(|| assignment(current).into()),
             ..Default::default()
         })

@@ -36,7 +36,7 @@ impl ConsumerGroup {
             Err("group.consumer.migration.policy does not allow it")
         } else if !classic.has_consumers() {
             Err("its members are not consumers")
-        } else if classic.len() > step.settings.consumer_max_size {
+        } else if classic.len() > step.settings.consumer.max_size {
             Err("it exceeds group.consumer.max.size")
         } else {
             Self::from_classic(step.image, classic.metadata())

@@ -260,7 +260,7 @@ impl ConsumerGroup {
     fn renew_session(&self, step: &mut Step<'_>, id: &Id) {
         let timeout_ms = match &self.roster.members[id].metadata.classic {
             Some(classic) => classic.timeout_ms,
-            None => step.setting(&step.settings.session_timeout),
+            None => step.setting(&step.settings.consumer.session_timeout),
         };
         step.set_timer(Timer::Session(id.clone()), timeout_ms);
     }

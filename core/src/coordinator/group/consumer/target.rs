@@ -51,7 +51,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         let interval_ms =
-            u64::try_from(step.setting(&step.settings.assignment_interval)).unwrap_or(0);
+            u64::try_from(step.setting(&step.settings.consumer.assignment_interval)).unwrap_or(0);
         if self
             .assigned_at
             .is_some_and(|at| step.now.instant < at.plus_millis(interval_ms))

@@ -72,7 +72,9 @@ mod tests {
                     least >= 1 && most - least <= 2,
                     "{count} partitions: {next:?}"
                 );
-                if sharing == 1 {
+                let held: Vec<&Partition> = current.iter().flatten().collect();
+                // Of two members that have shared a partition, only one can keep it.
+                if sharing == 1 && held.len() == BTreeSet::from_iter(&held).len() {
                     for (before, after) in current.iter().zip(&next) {
                         assert!(before.intersection(after).count() >= before.len().min(least));
                     }
