@@ -231,17 +231,17 @@ fn b78_renumbered_batch_is_found() {
 
 #[test]
 fn b180_expired_lock_that_archives_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B180, 0);
+    look_for(Family::Single, Clients::ShareGroup, Planted::B180, 18);
 }
 
 #[test]
 fn b181_release_of_another_members_records_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B181, 0);
+    look_for(Family::Single, Clients::ShareGroup, Planted::B181, 18);
 }
 
 #[test]
 fn b182_snapshot_without_batches_is_found() {
-    look_for(Family::Single, Clients::ShareGroup, Planted::B182, 0);
+    look_for(Family::Single, Clients::ShareGroup, Planted::B182, 14);
 }
 
 #[test]

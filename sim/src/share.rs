@@ -36,9 +36,9 @@ pub(crate) type Acknowledgement = (Place, Range<i64>, AcknowledgeType);
 #[derive(Clone, Debug)]
 pub(crate) enum ShareObservation {
     /// A request for records of these partitions leaves.
-    Fetching(Vec<Place>),
-    /// Its response came.
-    Fetched(Vec<Place>),
+    Fetching(Vec<Place>, SimTime),
+    /// The response to the request that left at that time came.
+    Fetched(Vec<Place>, SimTime),
     /// It acquired records, each with this delivery count.
     Delivered {
         place: Place,

@@ -125,15 +125,15 @@ impl ApplicationCheckers {
     }
 
     /// Whether every group is stable and has consumed what the drain read, no transaction is open, and the share group has no lag.
-    pub(super) fn have_settled(&self, ghost: &Ghost, now: SimTime) -> bool {
+    pub(super) fn have_settled(&self, model: &Ghost, now: SimTime) -> bool {
         self.groups
             .iter()
-            .all(|group| group.is_exempt(ghost) || group.check_settled(ghost, now).is_ok())
-            && self.transactions.have_settled(ghost)
+            .all(|group| group.is_exempt(model) || group.check_settled(model, now).is_ok())
+            && self.transactions.have_settled(model)
             && self
                 .share_group
                 .as_ref()
-                .is_none_or(|group| group.has_settled(ghost))
+                .is_none_or(|group| group.has_settled(model))
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
@@ -162,22 +162,22 @@ impl GroupCheckers {
         observation: &GroupObservation,
         cause: Option<&Cause<'_>>,
     ) {
-        let (ghost, now) = (context.ghost, context.moment.at);
+        let (model, now) = (context.ghost, context.moment.at);
         // As in Kafka, a deposed coordinator serves heartbeats and reads until it learns of its successor.
         let is_read = matches!(
             observation,
             GroupObservation::Confirmed { .. } | GroupObservation::Fetched { .. }
         );
-        if is_read && !is_from_leader(ghost, self.log, cause) {
+        if is_read && !is_from_leader(model, self.log, cause) {
             return;
         }
-        if let Err(violation) = self.progress.observe(ghost, client, observation) {
+        if let Err(violation) = self.progress.observe(model, client, observation) {
             self.report(context, &violation);
         }
         let ownership = self.ownership.observe(now, client, observation);
         let offsets = self.offsets.observe(now, client, observation);
         for (violation, since) in [ownership.err(), offsets.err()].into_iter().flatten() {
-            if may_have_lost_data(ghost, self.log, since) {
+            if may_have_lost_data(model, self.log, since) {
                 context
                     .verdict(violation.checker)
                     .allow("group state rolled back by an allowed loss in the offsets topic");
@@ -188,17 +188,17 @@ impl GroupCheckers {
     }
 
     /// A corrupt partition stops every consumer that it is assigned to.
-    fn is_exempt(&self, ghost: &Ghost) -> bool {
-        !is_available(ghost, self.log)
-            || ghost
+    fn is_exempt(&self, model: &Ghost) -> bool {
+        !is_available(model, self.log)
+            || model
                 .places()
                 .of_clients()
-                .any(|place| ghost.is_damaged(place))
+                .any(|place| model.is_damaged(place))
     }
 
-    fn check_settled(&self, ghost: &Ghost, now: SimTime) -> Result<(), Violation> {
-        self.ownership.check_stable(ghost, now)?;
-        self.progress.check_complete(ghost)
+    fn check_settled(&self, model: &Ghost, now: SimTime) -> Result<(), Violation> {
+        self.ownership.check_stable(model, now)?;
+        self.progress.check_complete(model)
     }
 
     fn report(&self, context: &mut Context<'_>, violation: &Violation) {
@@ -214,26 +214,26 @@ const fn sim_time(instant: Instant) -> SimTime {
 }
 
 /// Whether a response came from a leader of the partition that had no successor.
-fn is_from_leader(ghost: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
-    ghost.promise(place).copies == 1
+fn is_from_leader(model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
+    model.promise(place).copies == 1
         || cause.is_some_and(|cause| {
-            ghost.leadership(cause.node, place, cause.left).is_some()
-                && !is_deposed(ghost, place, cause)
+            model.leadership(cause.node, place, cause.left).is_some()
+                && !is_deposed(model, place, cause)
         })
 }
 
 /// Whether faults went beyond what the partition's configuration guarantees to survive, for writes from `since` on.
-fn may_have_lost_data(ghost: &Ghost, place: Place, since: SimTime) -> bool {
-    ghost.may_have_lost(place, since) || ghost.is_corrupt_everywhere(place) || ghost.is_beyond_any()
+fn may_have_lost_data(model: &Ghost, place: Place, since: SimTime) -> bool {
+    model.may_have_lost(place, since) || model.is_corrupt_everywhere(place) || model.is_beyond_any()
 }
 
 /// Whether the healed cluster must serve a partition, and no node that stays cut off holds clients by claiming to lead it.
-fn is_available(ghost: &Ghost, place: Place) -> bool {
-    let mut replicas = ghost.copies(place).iter();
+fn is_available(model: &Ghost, place: Place) -> bool {
+    let mut replicas = model.copies(place).iter();
     let has_stranded_leader = replicas
-        .any(|(node, replica)| ghost.is_left_behind(*node) && replica.runs && replica.leads);
-    ghost.can_go_on(place)
-        && !ghost.is_offline(place)
-        && !ghost.is_beyond_any()
+        .any(|(node, replica)| model.is_left_behind(*node) && replica.runs && replica.leads);
+    model.can_go_on(place)
+        && !model.is_offline(place)
+        && !model.is_beyond_any()
         && !has_stranded_leader
 }

@@ -13,18 +13,23 @@ use crate::{
 /// The shortest lock on the clients' clock. A broker's clock may run fast by half.
 const SURE_LOCK_MS: u64 = LOCK_MS as u64 * 2 / 3;
 
+/// A fetch takes effect within this time, so a later delivery count includes it.
+const FETCH_MS: u64 = 20_000;
+
 /// The history of one partition.
 #[derive(Debug, Default)]
 pub(super) struct History {
     records: BTreeMap<i64, Record>,
-    /// The fetches without a response. Each may have used up a delivery of any record.
-    lost_fetches: i64,
+    /// When the fetches without a response were sent. Each may have used up a delivery of any record.
+    lost_fetches: Vec<SimTime>,
 }
 
 #[derive(Debug, Default)]
 struct Record {
     /// The highest delivery count seen.
     count: i16,
+    /// When the last fetch that got it was sent.
+    fetched: Option<SimTime>,
     /// The accepts and rejects that were sent, and not declined.
     completions: u32,
     /// When the first confirmed one was sent, and when it was confirmed.
@@ -53,8 +58,14 @@ pub(super) struct Delivery {
 }
 
 impl History {
-    pub(super) const fn count_fetch(&mut self, has_response: bool) {
-        self.lost_fetches += if has_response { -1 } else { 1 };
+    pub(super) fn start_fetch(&mut self, sent: SimTime) {
+        self.lost_fetches.push(sent);
+    }
+
+    pub(super) fn end_fetch(&mut self, sent: SimTime) {
+        let index = self.lost_fetches.iter().rposition(|it| *it == sent);
+        self.lost_fetches
+            .remove(index.expect("a response follows its request"));
     }
 
     pub(super) fn deliver(
@@ -74,6 +85,7 @@ impl History {
         for offset in offsets {
             let record = self.records.entry(offset).or_default();
             record.count = record.count.max(count);
+            record.fetched = record.fetched.max(Some(sent));
             let expiry = sent.plus_millis(SURE_LOCK_MS);
             record.locks.push(Lock {
                 client,
@@ -147,16 +159,16 @@ impl History {
     ) -> Result<(), Violation> {
         let never_delivered = Record::default();
         offsets.try_for_each(|offset| {
-            let Record { count, completions, .. } = self.records.get(&offset).unwrap_or(&never_delivered);
-            if *completions > 0 || i64::from(*count) + self.lost_fetches >= limit.into() {
+            let Record { count, completions, fetched, .. } = self.records.get(&offset).unwrap_or(&never_delivered);
+            let lost = self.lost_fetches.iter().filter(|sent| Some(sent.plus_millis(FETCH_MS)) > *fetched).count();
+            if *completions > 0 || lost >= usize::try_from(limit - count).unwrap_or(0) {
                 return Ok(());
             }
             Err(Violation {
                 checker: "ShareDelivery",
                 guarantee: "a record is delivered until it is accepted, rejected or at its delivery limit",
                 seen: format!(
-                    "offset {offset} is neither accepted nor rejected after {count} of {limit} deliveries, and {} fetches without a response",
-                    self.lost_fetches
+                    "offset {offset} is neither accepted nor rejected after {count} of {limit} deliveries, and {lost} fetches without a response"
                 ),
             })
         })

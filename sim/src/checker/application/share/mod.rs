@@ -59,12 +59,12 @@ impl ShareGroup {
     ) {
         let (now, limit) = (context.moment.at, self.plan.delivery_limit);
         match observation.clone() {
-            ShareObservation::Fetching(places) | ShareObservation::Fetched(places) => {
-                let has_response = matches!(observation, ShareObservation::Fetched(_));
-                places
-                    .iter()
-                    .for_each(|place| self.history(*place).count_fetch(has_response));
-            }
+            ShareObservation::Fetching(places, sent) => places
+                .iter()
+                .for_each(|place| self.history(*place).start_fetch(sent)),
+            ShareObservation::Fetched(places, sent) => places
+                .iter()
+                .for_each(|place| self.history(*place).end_fetch(sent)),
             ShareObservation::Delivered {
                 place,
                 offsets,
@@ -106,32 +106,32 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn has_settled(&self, ghost: &Ghost) -> bool {
-        self.is_final || self.is_stuck(ghost)
+    pub(super) fn has_settled(&self, model: &Ghost) -> bool {
+        self.is_final || self.is_stuck(model)
     }
 
     /// Whether a fault outlasts the run, or has destroyed records that the group cannot do without.
-    fn is_stuck(&self, ghost: &Ghost) -> bool {
+    fn is_stuck(&self, model: &Ghost) -> bool {
         let coordinators = [self.plan.state.place, self.plan.offsets.place];
         let data = self.plan.data.iter().map(|target| target.place);
         // An open transaction holds the group back too, so every partition counts.
-        ghost
+        model
             .places()
             .all()
-            .any(|place| !is_available(ghost, place))
+            .any(|place| !is_available(model, place))
             || data
                 .chain(coordinators)
-                .any(|place| ghost.is_corrupt_everywhere(place))
+                .any(|place| model.is_corrupt_everywhere(place))
             || coordinators
                 .iter()
-                .any(|place| may_have_lost_data(ghost, *place, SimTime::START))
+                .any(|place| may_have_lost_data(model, *place, SimTime::START))
     }
 
     pub(super) fn judge(&self, context: &mut Context<'_>) {
-        let (ghost, limit) = (context.ghost, self.plan.delivery_limit);
+        let (model, limit) = (context.ghost, self.plan.delivery_limit);
         if !self.is_final {
             let mut verdict = context.verdict("ShareDelivery");
-            return if self.is_stuck(ghost) {
+            return if self.is_stuck(model) {
                 verdict.allow("share group not required to finish: a fault outlasts the run");
             } else {
                 verdict.fail(
@@ -143,12 +143,12 @@ impl ShareGroup {
         let empty = History::default();
         for place in self.plan.data.iter().map(|target| target.place) {
             let history = self.histories.get(&place).unwrap_or(&empty);
-            let result = match (self.committed.get(&place), ghost.drained_bounds(place)) {
+            let result = match (self.committed.get(&place), model.drained_bounds(place)) {
                 (Some(committed), _) => history
                     .check_complete(committed.iter().copied(), limit)
                     .and_then(|()| history.check_committed(|offset| committed.contains(&offset))),
                 (None, Some((start, end))) => {
-                    history.check_complete(start.max(ghost.start(place))..end, limit)
+                    history.check_complete(start.max(model.start(place))..end, limit)
                 }
                 (None, None) => Ok(()),
             };
@@ -172,16 +172,16 @@ impl ShareGroup {
         else {
             return;
         };
-        let ghost = context.ghost;
+        let model = context.ghost;
         let mut verdict = context.verdict(checker);
-        if may_have_lost_data(ghost, place, SimTime::START) {
+        if may_have_lost_data(model, place, SimTime::START) {
             verdict.allow("share partition whose offsets may be reused after an allowed loss");
-        } else if may_have_lost_data(ghost, self.plan.state.place, since) {
+        } else if may_have_lost_data(model, self.plan.state.place, since) {
             verdict.allow("share state rolled back by an allowed loss");
         } else {
             verdict.fail(
                 guarantee,
-                format!("{}: {seen}", ghost.places().partition(place)),
+                format!("{}: {seen}", model.places().partition(place)),
             );
         }
     }

@@ -41,7 +41,7 @@ fn failed_checker(steps: &[Step]) -> Option<&'static str> {
             history.respond(client, (0..1, kind), code, &(at(sent)..at(sent + 10)))
         }
         LostFetch => {
-            history.count_fetch(false);
+            history.start_fetch(at(0));
             Ok(())
         }
     });
@@ -61,6 +61,7 @@ fn record_is_delivered_until_it_is_complete_or_at_its_limit() {
         &[first, Send(0, 20, Release, 0)],
         &[first, Send(0, 5_000, Accept, DECLINED)],
         &[first, LostFetch],
+        &[LostFetch, LostFetch, Fetch(0, 20_000, 0, 1)],
         &[Fetch(0, 0, 0, LIMIT + 1)],
     ] {
         assert_eq!(failed_checker(steps), Some("ShareDelivery"));

@@ -62,9 +62,11 @@ impl Member {
     pub(super) async fn poll(&mut self) -> Step<bool> {
         let heartbeat = self.heartbeat().await;
         let mut by_leader: BTreeMap<usize, Vec<Partition>> = BTreeMap::new();
+        // A stale assignment must do no harm, and members meet only on a partition that they share.
+        let takes_all = !self.assigned.is_empty() && self.is_unreliable && self.number != 1;
         for target in &self.plan.data {
             if let Ok((leader, topic_id)) = self.brokers.locate(target).await
-                && self.assigned.contains(&(topic_id, target.partition))
+                && (takes_all || self.assigned.contains(&(topic_id, target.partition)))
             {
                 let partition = Partition {
                     place: target.place,

@@ -160,9 +160,9 @@ impl Session {
             forgotten_topics_data: forgotten.collect()
         });
         let places: Vec<Place> = partitions.iter().map(|partition| partition.place).collect();
-        self.observe(ShareObservation::Fetching(places.clone()));
+        self.observe(ShareObservation::Fetching(places.clone(), sent));
         let response = self.connection.call(version, &request).await?;
-        self.observe(ShareObservation::Fetched(places));
+        self.observe(ShareObservation::Fetched(places, sent));
         succeeded(response.error_code)?;
         let mut held = Vec::new();
         for topic in &response.responses {
