@@ -506,6 +506,22 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
 }
 
 #[test]
+fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
+    for has_lied in [false, true] {
+        let mut bench = acknowledged(IsrRegrow::default(), policy(true, 2), &[1, 2]);
+        lose_tail(&mut bench, 2, Cause::Broker);
+        if has_lied {
+            bench.node(NodeChange::Lied);
+        }
+        bench.probe(replica(2, &[1, 2], 5));
+        log(&mut bench.disk, &[(5, 6)]);
+        bench.probe(replica(2, &[1, 2], 6));
+        bench.judge();
+        assert_eq!(bench.is_ok(), has_lied);
+    }
+}
+
+#[test]
 fn replica_with_a_corrupt_leader_epoch_is_not_repaired() {
     for epoch in [0, 1 << 23] {
         let mut bench = acknowledged(Availability::default(), policy(true, 2), ALL);
