@@ -26,8 +26,8 @@ const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=PLAI
 
 /// A cluster whose clients log in with tokens.
 const OIDC: &str = "oidc";
-/// librdkafka's OAUTHBEARER subtests, by a part of their titles. The others in these files need share groups or a cloud's token service.
-const OIDC_SUBTESTS: [(&str, &str); 5] = [
+/// librdkafka's OAUTHBEARER subtests, by a part of their titles. The others in these files need a cloud's token service.
+const OIDC_SUBTESTS: [(&str, &str); 9] = [
     (
         "0126-login",
         "and consumer with oidc configuration: client_credentials",
@@ -41,13 +41,29 @@ const OIDC_SUBTESTS: [(&str, &str); 5] = [
         "authentication failure with oidc configuration: Sub claim",
     ),
     ("0126-bad-tokens", "OAUTHBEARER/OIDC failing with"),
+    (
+        "0126-share-login",
+        "share consumer with oidc configuration: client_credentials",
+    ),
+    (
+        "0126-share-subject",
+        "share consumer with oidc configuration: Sub claim",
+    ),
+    (
+        "0126-share-no-subject",
+        "share consumer auth failure with oidc configuration: Sub claim",
+    ),
+    (
+        "0126-share-bad-tokens",
+        "OAUTHBEARER/OIDC share consumer failing with",
+    ),
     ("0142-tokens", "test reauthentication with oauthbearer"),
 ];
 
 static ISSUER: LazyLock<Issuer> = LazyLock::new(|| Issuer::start(Key::rsa));
 
-/// These tests change ACLs or broker configs, or expect to see no other test's groups.
-const ISOLATED: [&str; 4] = ["0081", "0109", "0115", "0119"];
+/// These tests change ACLs or broker configs, expect to see no other test's groups, or must flush 5,000 times in two minutes.
+const ISOLATED: [&str; 5] = ["0081", "0109", "0115", "0119", "0174"];
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Case {
