@@ -132,7 +132,15 @@ impl Producer {
     ///
     /// Returns a [`SendError`] if the record cannot be taken; it will not be reported then.
     pub fn send(&mut self, now: Now, record: ProduceRecord) -> Result<(), SendError> {
-        self.now = self.now.max(now.instant);
+        let result = self.enqueue(now, record);
+        // The deadline omits timers up to `self.now`, so that may advance only if a pump follows.
+        if self.kicked {
+            self.now = self.now.max(now.instant);
+        }
+        result
+    }
+
+    fn enqueue(&mut self, now: Now, record: ProduceRecord) -> Result<(), SendError> {
         let (size, memory) = (record.size_max(), memory_of(&record));
         let max = self.config.max_request_size;
         let timestamp = record

@@ -585,3 +585,17 @@ fn idle_producer_has_nothing_to_wake_for_but_old_metadata() {
     let deadline = world.machine.deadline().unwrap();
     assert!(deadline.since(world.now().instant).as_secs() > 200);
 }
+
+#[test]
+fn send_does_not_hide_a_timer_that_is_due() {
+    let mut world = world(1);
+    send(&mut world, record(0));
+    world.run_for(1_000);
+    send(&mut world, record(1));
+    let mut late = world.now();
+    let linger_end = world.machine.deadline().unwrap();
+    assert!(linger_end > late.instant);
+    late.instant = linger_end.plus_millis(1);
+    world.machine.send(late, record(2)).unwrap();
+    assert!(world.machine.deadline().unwrap() <= late.instant);
+}
