@@ -1,6 +1,6 @@
 //! Faults that take a disk back in time: a restore from a snapshot, and fsyncs that lie.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -114,9 +114,14 @@ impl Disk {
     }
 
     /// Call before a power loss. Returns one segment of each partition in which it can destroy fsynced data.
-    pub(crate) fn take_unwritten(&mut self) -> Vec<DamageDone> {
-        let unwritten = std::mem::take(&mut self.unwritten);
+    pub(crate) fn take_unwritten(&mut self) -> Unwritten {
+        Unwritten(std::mem::take(&mut self.unwritten))
+    }
+
+    /// Names one of these segments in each directory. A power loss may undo a rename, and so change the names.
+    pub(crate) fn name_unwritten(&self, unwritten: &Unwritten) -> Vec<DamageDone> {
         let segments: BTreeMap<&str, &str> = unwritten
+            .0
             .iter()
             .filter_map(|id| self.directory_and_name(*id))
             .filter(|(_, name)| Ledger::is_log(name))
@@ -175,6 +180,9 @@ impl Disk {
         Some((directory.map_or("", |(_, name)| name), name))
     }
 }
+
+/// The files whose fsync had no effect.
+pub(crate) struct Unwritten(BTreeSet<InodeId>);
 
 fn is_partition(directory: &str) -> bool {
     let index = directory

@@ -355,11 +355,16 @@ fn calm(cluster: &mut Cluster, scenario: &Scenario) {
     }
 }
 
+/// A share group gets more time for as long as it gets new records.
 fn settle_groups(cluster: &mut Cluster) {
-    let limit = cluster.now().plus_millis(GROUPS_MS);
-    cluster.run(limit, |cluster| {
-        cluster.jury().have_groups_settled(cluster.now())
-    });
+    let has_settled = |cluster: &Cluster| cluster.jury().have_groups_settled(cluster.now());
+    let deliveries = |cluster: &Cluster| cluster.activity().get("share-delivery").copied();
+    for _ in 0..10 {
+        let (before, limit) = (deliveries(cluster), cluster.now().plus_millis(GROUPS_MS));
+        if cluster.run(limit, has_settled) || deliveries(cluster) == before {
+            return;
+        }
+    }
 }
 
 fn offline_events(cluster: &Cluster) -> Option<u64> {

@@ -145,7 +145,11 @@ impl Member {
     async fn visit(&mut self, leader: usize, partitions: &[Partition]) -> Step<bool> {
         let mut session = match self.sessions.remove(&leader) {
             Some(session) => session,
-            None => Session::new(self.brokers.io.connect(leader).await?, self.id()),
+            None => Session::new(
+                self.brokers.io.connect(leader).await?,
+                self.id(),
+                !self.is_unreliable,
+            ),
         };
         let mut held = session.fetch(&mut self.brokers, partitions, &[]).await?;
         let has_records = !held.is_empty();

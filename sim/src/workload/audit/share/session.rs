@@ -39,6 +39,8 @@ pub(super) struct Session {
     member: String,
     epoch: i32,
     partitions: Vec<Partition>,
+    /// It makes no tiny fetches, which would not work off a backlog over a slow link.
+    is_hurried: bool,
 }
 
 /// Builds the `topics` of a request. Each of the two APIs has its own types for them.
@@ -73,12 +75,13 @@ macro_rules! topics {
 }
 
 impl Session {
-    pub(super) const fn new(connection: Connection, member: String) -> Self {
+    pub(super) const fn new(connection: Connection, member: String, is_hurried: bool) -> Self {
         Self {
             connection,
             member,
             epoch: 0,
             partitions: Vec::new(),
+            is_hurried,
         }
     }
 
@@ -152,8 +155,8 @@ impl Session {
             share_session_epoch,
             max_wait_ms: *stream.pick(&[0, 50, 300]),
             min_bytes: 1,
-            max_bytes: *stream.pick(&[500, 20_000, 100_000]),
-            max_records: *stream.pick(&[3, 50, 500, 500]),
+            max_bytes: *stream.pick(&[500, 20_000, 100_000][usize::from(self.is_hurried)..]),
+            max_records: *stream.pick(&[3, 50, 500, 500][2 * usize::from(self.is_hurried)..]),
             batch_size: 500,
             share_acquire_mode: i8::from(version == 2 && stream.one_in(2)),
             topics: topics!(fetch::{FetchTopic, FetchPartition}, partitions, acknowledgements),
