@@ -507,17 +507,14 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
 
 #[test]
 fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
-    for has_lied in [false, true] {
+    for (cause, is_excused) in [(Cause::Broker, false), (Cause::Corruption, true)] {
         let mut bench = acknowledged(IsrRegrow::default(), policy(true, 2), &[1, 2]);
-        lose_tail(&mut bench, 2, Cause::Broker);
-        if has_lied {
-            bench.node(NodeChange::Lied);
-        }
+        lose_tail(&mut bench, 2, cause);
         bench.probe(replica(2, &[1, 2], 5));
         log(&mut bench.disk, &[(5, 6)]);
         bench.probe(replica(2, &[1, 2], 6));
         bench.judge();
-        assert_eq!(bench.is_ok(), has_lied);
+        assert_eq!(bench.is_ok(), is_excused);
     }
 }
 

@@ -160,11 +160,11 @@ impl Ghost {
     }
 
     /// Whether a replica has committed records that left the log in a loss beyond the fault budget. It need not follow a leader.
-    /// A lying fsync can undo a truncation, and the replica cannot tell the records that return from such records.
+    /// A fault that changes its segments can undo a truncation, and the replica cannot tell the records that return from such records.
     pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
         self.copies(place).get(&node).is_some_and(|copy| {
             copy.high_watermark > copy.holds.max(self.start(place))
-                && (self.has_lied(node)
+                && (self.is_corrupt_on(node, place)
                     || self
                         .lost_unsynced(place)
                         .is_some_and(|from| from < copy.high_watermark))
