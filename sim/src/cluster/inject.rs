@@ -269,13 +269,11 @@ impl Cluster {
         self.end_operations(node);
         let before = self.log_view(node);
         let device = &mut self.hosts[node].device;
-        let logs = device.disk.with_unwritten_offsets();
-        let files = device.disk.take_unwritten();
-        let mut unwritten = device.disk.name_unwritten(&files);
+        let logs = device
+            .disk
+            .with_unwritten_offsets(self.jury.ghost().places());
+        let mut unwritten = device.disk.take_unwritten();
         let loss = device.lose_power(now, survival);
-        let mut returned = device.disk.name_unwritten(&files);
-        returned.retain(|done| unwritten.iter().all(|known| known.path != done.path));
-        unwritten.extend(returned);
         unwritten.extend(device.disk.short_logs(&logs));
         self.lose_process(node, true);
         for (kind, lost) in [(UNSYNCED_LOSS, loss.files), (ENTRY_LOST, loss.entries)] {

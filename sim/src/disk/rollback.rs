@@ -1,6 +1,6 @@
 //! Faults that take a disk back in time: a restore from a snapshot, and fsyncs that lie.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -114,14 +114,9 @@ impl Disk {
     }
 
     /// Call before a power loss. Returns one segment of each partition in which it can destroy fsynced data.
-    pub(crate) fn take_unwritten(&mut self) -> Unwritten {
-        Unwritten(std::mem::take(&mut self.unwritten))
-    }
-
-    /// Names one of these segments in each directory. A power loss may undo a rename, and so change the names.
-    pub(crate) fn name_unwritten(&self, unwritten: &Unwritten) -> Vec<DamageDone> {
+    pub(crate) fn take_unwritten(&mut self) -> Vec<DamageDone> {
+        let unwritten = std::mem::take(&mut self.unwritten);
         let segments: BTreeMap<&str, &str> = unwritten
-            .0
             .iter()
             .filter_map(|id| self.directory_and_name(*id))
             .filter(|(_, name)| Ledger::is_log(name))
@@ -134,8 +129,12 @@ impl Disk {
     }
 
     /// Call before a power loss. If it can bring back a flushed offset that the broker has lowered, as it does for a rebuilt
-    /// replica, returns all partitions with their topic ids, which the loss may take too.
-    pub(crate) fn with_unwritten_offsets(&self) -> Vec<(TopicPartition, String)> {
+    /// replica, returns all partitions with their topic ids, which the loss may take too. `known` adds those whose
+    /// replica was removed from this disk.
+    pub(crate) fn with_unwritten_offsets(
+        &self,
+        known: &crate::places::Places,
+    ) -> Vec<(TopicPartition, String)> {
         let mut files = self
             .unwritten
             .iter()
@@ -153,7 +152,15 @@ impl Disk {
         let directories = self
             .names_in("")
             .filter(|name| is_unwritten && is_partition(name));
-        directories.filter_map(identify).collect()
+        let removed = known.all().filter(|_| is_unwritten).filter_map(|place| {
+            let (partition, topic_id) = (
+                crate::places::real(known.partition(place)),
+                known.topic_id(place)?,
+            );
+            let is_removed = self.names_in("").all(|name| *name != partition.to_string());
+            is_removed.then(|| (partition, topic_id.to_string()))
+        });
+        directories.filter_map(identify).chain(removed).collect()
     }
 
     /// Returns the last segment of each of these logs that ends below its flushed offset.
@@ -161,6 +168,10 @@ impl Disk {
         let short = |(partition, topic_id): &(TopicPartition, String)| {
             let flushed = crate::marks::of_topic(self, topic_id, partition.partition)?;
             let directory = partition.to_string();
+            if self.names_in("").all(|name| *name != directory) {
+                let path = format!("{directory}/{:020}.log", 0);
+                return (flushed > 0).then_some(DamageDone { path, at: 0 });
+            }
             let name = self
                 .names_in(&directory)
                 .rfind(|file| Ledger::is_log(file))?;
@@ -180,9 +191,6 @@ impl Disk {
         Some((directory.map_or("", |(_, name)| name), name))
     }
 }
-
-/// The files whose fsync had no effect.
-pub(crate) struct Unwritten(BTreeSet<InodeId>);
 
 fn is_partition(directory: &str) -> bool {
     let index = directory
