@@ -452,11 +452,14 @@ fn ranges_that_miss_the_page_cache_arrive_whole() {
         let body: Vec<u8> = (0..=250).cycle().take(2_000_000).collect();
         client.ask(APPEND_DURABLY, &body);
         let log = std::fs::File::open(dir.path().join("toy-0/log")).unwrap();
-        rustix::fs::fadvise(&log, 0, None, rustix::fs::Advice::DontNeed).unwrap();
-        let mut first = [0];
-        let slices = &mut [std::io::IoSliceMut::new(&mut first)];
-        let cached = rustix::io::preadv2(&log, slices, at, rustix::io::ReadWriteFlags::NOWAIT);
-        assert!(cached.is_err(), "byte {at} is still cached");
+        // Eviction is only advice, and the probe's own readahead may finish before it looks.
+        let is_evicted = (0..100).any(|_| {
+            rustix::fs::fadvise(&log, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+            let mut first = [0];
+            let slices = &mut [std::io::IoSliceMut::new(&mut first)];
+            rustix::io::preadv2(&log, slices, at, rustix::io::ReadWriteFlags::NOWAIT).is_err()
+        });
+        assert!(is_evicted, "byte {at} is still cached");
         let bytes = client.range(at, len).unwrap();
         let at = usize::try_from(at).unwrap();
         assert!(
