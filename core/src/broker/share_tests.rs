@@ -1,12 +1,19 @@
 //! Share groups against a whole broker.
 
 use super::tests::{Disk, Host};
-use crate::protocol::{
-    ErrorCode, KafkaString, KafkaUuid,
-    messages::{
-        share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
-        write_share_group_state_request as write, *,
+use crate::{
+    ids::Epoch,
+    protocol::{
+        ErrorCode, KafkaString, KafkaUuid,
+        balancing::tagged,
+        messages::{
+            delete_share_group_state_request as delete,
+            initialize_share_group_state_request as initialize,
+            share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic},
+            write_share_group_state_request as write, *,
+        },
     },
+    share::JobPosition,
 };
 
 const ACCEPT: i8 = 1;
@@ -211,4 +218,63 @@ fn session_cannot_be_filled_with_partitions_that_do_not_exist() {
     assert_eq!(error(1_000), ErrorCode::None);
     assert_eq!(error(1_001), ErrorCode::ShareSessionLimitReached);
     assert_eq!(error(1), ErrorCode::ShareSessionNotFound);
+}
+
+#[test]
+fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
+    let (mut host, mut member) = started();
+    let leave = ShareGroupHeartbeatRequestData::default()
+        .with_group_id(text("jobs"))
+        .with_member_id(text("a"))
+        .with_member_epoch(-1);
+    assert_eq!(host.ask(1, &leave).error_code, 0);
+    let deletion = DeleteGroupsRequestData::default().with_groups_names(vec![text("jobs")]);
+    assert_eq!(host.poll(2, &deletion).results[0].error_code, 0);
+    let metadata = host.ask(12, &MetadataRequestData::default().with_topics(None));
+    let mut topics = metadata.topics.iter();
+    let log = topics
+        .find(|topic| topic.name == Some(text("__consumer_offsets")))
+        .unwrap();
+    let (epoch, end) = (
+        Epoch(log.partitions[0].leader_epoch),
+        host.end_offset("__consumer_offsets"),
+    );
+    let fields = tagged(JobPosition::new((log.topic_id.into(), 0), epoch, end).encode());
+
+    member = Member::join(&mut host, member.id);
+    assert_eq!(member.fetch(&mut host, None), []);
+    host.produce("orders", -1, &["7", "8"]);
+
+    let fenced = ErrorCode::FencedStateEpoch.code();
+    let partition = delete::PartitionData {
+        partition: 0,
+        _unknown_tagged_fields: fields.clone(),
+    };
+    let topic = delete::DeleteStateData::default()
+        .with_topic_id(member.topic)
+        .with_partitions(vec![partition]);
+    let request = DeleteShareGroupStateRequestData::default()
+        .with_group_id(text("jobs"))
+        .with_topics(vec![topic]);
+    assert_eq!(
+        host.ask(0, &request).results[0].partitions[0].error_code,
+        fenced
+    );
+    let partition = initialize::PartitionData {
+        partition: 0,
+        state_epoch: 100,
+        start_offset: 9,
+        _unknown_tagged_fields: fields,
+    };
+    let topic = initialize::InitializeStateData::default()
+        .with_topic_id(member.topic)
+        .with_partitions(vec![partition]);
+    let request = InitializeShareGroupStateRequestData::default()
+        .with_group_id(text("jobs"))
+        .with_topics(vec![topic]);
+    assert_eq!(
+        host.ask(0, &request).results[0].partitions[0].error_code,
+        fenced
+    );
+    assert_eq!(member.fetch(&mut host, None), [(7, 8, 1)]);
 }

@@ -4,8 +4,10 @@
 //! | --- | --- |
 //! | `window` | the records in flight on the partition's leader, with their locks |
 //! | `progress` | the part of that which the share coordinator stores |
+//! | `position` | orders the creation and deletion of that state |
 //! | `settings` | the group configs that a leader applies |
 
+mod position;
 mod progress;
 mod settings;
 #[cfg(test)]
@@ -17,6 +19,7 @@ use std::sync::Arc;
 
 pub use self::totals::ShareTotals;
 pub(crate) use self::{
+    position::JobPosition,
     progress::{DeliveryState, Progress, StateBatch, UNSET},
     settings::{ShareDefaults, ShareSettings},
     window::{Acknowledgement, Acquired, Claim, Window},
@@ -55,6 +58,7 @@ pub(crate) enum StateOp {
     Initialize {
         state_epoch: i32,
         start: Offset,
+        position: Option<JobPosition>,
     },
     /// Reads the state and fences earlier leaders. `epochs` is the tail of the leader's epoch cache.
     Read {
@@ -67,10 +71,20 @@ pub(crate) enum StateOp {
         leader_epoch: Epoch,
         progress: Progress,
     },
-    Delete,
+    Delete(Option<JobPosition>),
     Summarize,
     /// Goes to the partition's leader, and returns its high watermark as the start offset.
     ListEnd,
+}
+
+impl StateOp {
+    /// Returns the field that orders this operation, if it creates or deletes the state.
+    pub(crate) const fn position_mut(&mut self) -> Option<&mut Option<JobPosition>> {
+        match self {
+            Self::Initialize { position, .. } | Self::Delete(position) => Some(position),
+            _ => None,
+        }
+    }
 }
 
 /// The result of a [`StateOp`]. The fields that its response lacks have their defaults.

@@ -302,8 +302,9 @@ impl<S: Shard> Hosted<S> {
             index: replica.partition().name().partition,
             epoch: self.epoch,
             load: self.load,
+            committed: replica.partition().high_watermark(),
         };
-        while let Some(task) = writer.poll_task(replica.partition().high_watermark()) {
+        while let Some(task) = writer.poll_task(id.committed) {
             resources.tasks.push_back((id, task));
         }
         Ok(())

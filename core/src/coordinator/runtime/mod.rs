@@ -22,7 +22,7 @@ use crate::{
     acl::Subject,
     batch::Compression,
     controller::{Capability, image::Change},
-    ids::{Epoch, Uuid},
+    ids::{Epoch, Offset, Uuid},
     protocol::{ClientId, ErrorCode, RequestBody, ResponseBody},
     replica_manager::{Completed, Env, Origin, ReplicaManager},
     replication::{Partition, PartitionState, SlotId},
@@ -53,13 +53,15 @@ pub(super) struct Request {
     pub(super) guard: Option<VerificationGuard>,
 }
 
-/// One load of one shard.
+/// The load of a shard that started a task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShardId {
-    index: i32,
+    pub(super) index: i32,
     /// The coordinator epoch.
     pub(super) epoch: Epoch,
     load: u64,
+    /// The high watermark at that time.
+    pub(super) committed: Offset,
 }
 
 /// The shard's response, or the runtime's reason for having none.

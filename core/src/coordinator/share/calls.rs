@@ -129,7 +129,7 @@ impl<T> StateCalls<T> {
             if !is_current(&item) {
                 item.deadline = now;
                 self.finish(now, item, Err(ErrorCode::NotCoordinator));
-            } else if state_topic.is_none() && matches!(item.op, StateOp::Delete) {
+            } else if state_topic.is_none() && matches!(item.op, StateOp::Delete(_)) {
                 self.finish(now, item, Ok(StateResult::default()));
             } else if let Some(home) = home.filter(|home| home.leader != NO_LEADER) {
                 self.queues.entry(home.leader).or_default().push_back(item);

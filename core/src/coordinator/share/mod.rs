@@ -28,11 +28,15 @@ use super::{
 use crate::{
     batch::Compression,
     config::Layers,
-    controller::{Capability, decide::SHARE_STATE_TOPIC, image::MetadataImage},
+    controller::{
+        Capability,
+        decide::{OFFSETS_TOPIC, SHARE_STATE_TOPIC},
+        image::MetadataImage,
+    },
     ids::{Offset, TopicPartition},
     protocol::ResponseBody,
     replica_manager::{Env, Origin, ReplicaManager},
-    share::{PartitionId, ShareKey, StateOp, UNSET},
+    share::{JobPosition, PartitionId, ShareKey, StateOp, UNSET},
     time::Instant,
 };
 
@@ -124,7 +128,13 @@ impl ShareCoordinator {
             let ops = std::mem::take(&mut job.ops);
             let missing = ops.len();
             assert!(missing > 0, "a job has an operation");
-            for (partition, op) in ops {
+            let log = env.cluster().image().topic(OFFSETS_TOPIC);
+            let position = log
+                .map(|log| JobPosition::new((log.id(), shard.index), shard.epoch, shard.committed));
+            for (partition, mut op) in ops {
+                if let Some(field) = op.position_mut() {
+                    *field = position;
+                }
                 let key = ShareKey {
                     group: job.group.clone(),
                     partition,

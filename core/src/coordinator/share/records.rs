@@ -11,13 +11,14 @@ use crate::{
         shard::CorruptRecord,
     },
     ids::{Epoch, Uuid},
-    share::{Progress, ShareKey, StateBatch},
+    share::{JobPosition, Progress, ShareKey, StateBatch},
 };
 
 const SNAPSHOT: i16 = 0;
-/// The tagged fields of a value: Kafka's, and one that Kafka skips.
+/// The tagged fields of a value: Kafka's, and two that Kafka skips.
 const COMPLETE_COUNT: usize = 0;
 const EPOCHS: usize = 10_000;
+const POSITION: usize = 10_001;
 
 /// The leader epoch of a state that no leader has read.
 pub(super) const NO_LEADER: i32 = -1;
@@ -29,6 +30,8 @@ pub(super) struct Snapshot {
     pub(super) state_epoch: i32,
     pub(super) leader_epoch: i32,
     pub(super) epochs: EpochTail,
+    /// Of the latest job that initialized the state.
+    pub(super) position: Option<JobPosition>,
     pub(super) progress: Progress,
 }
 
@@ -74,7 +77,12 @@ impl Snapshot {
             epochs.extend(epoch.0.to_be_bytes().into_iter().chain(start.to_be_bytes()));
         }
         let count = complete.to_be_bytes();
-        let mut tags = vec![(COMPLETE_COUNT, &count[..]), (EPOCHS, &epochs[..])];
+        let position = self.position.map_or_else(Vec::new, |it| it.encode());
+        let mut tags = vec![
+            (COMPLETE_COUNT, &count[..]),
+            (EPOCHS, &epochs[..]),
+            (POSITION, &position[..]),
+        ];
         tags.retain(|(tag, bytes)| !bytes.is_empty() && (*tag, complete) != (COMPLETE_COUNT, -1));
         writer.end_with_tags(&tags);
         writer.finish()
@@ -94,8 +102,11 @@ impl Snapshot {
             reader.end()?;
             StateBatch::new(first, last, state, deliveries).ok_or(INVALID)
         })?;
-        let mut epochs = Vec::new();
+        let (mut epochs, mut position) = (Vec::new(), None);
         reader.end_with_tags(|tag, field| {
+            if tag == POSITION {
+                position = JobPosition::decode(&field.fixed::<32>()?);
+            }
             while let Some(epoch) = field.i32().ok().filter(|_| tag == EPOCHS) {
                 epochs.push((Epoch(epoch), field.i64()?));
             }
@@ -107,6 +118,7 @@ impl Snapshot {
             state_epoch,
             leader_epoch,
             epochs: EpochTail::new(&epochs),
+            position,
             progress,
         })
     }

@@ -18,7 +18,7 @@ use crate::{
     event::Event,
     planted::{Planted, PlantedSet},
     protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody},
-    share::{PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
+    share::{JobPosition, PartitionId, Progress, ShareKey, StateOp, StateResult, UNSET},
     time::Instant,
 };
 
@@ -77,7 +77,12 @@ impl StateShard {
         let is_read = matches!(op, StateOp::Read { .. });
         let next = match (op, stored) {
             (StateOp::Summarize, _) => return Ok(summary(stored)),
-            (StateOp::Delete, _) => {
+            (StateOp::Initialize { position, .. } | StateOp::Delete(position), Some(stored))
+                if is_stale(position, stored) =>
+            {
+                return Err(ErrorCode::FencedStateEpoch);
+            }
+            (StateOp::Delete(_), _) => {
                 effects.records.push(tombstone(&key));
                 self.set(key, None);
                 return Ok(StateResult::default());
@@ -85,16 +90,21 @@ impl StateShard {
             (StateOp::Initialize { .. }, None)
                 if self.bytes + context.other_shards_bytes >= self.max_bytes =>
             {
-                let message = "the share partitions of this broker have reached seedlog.group.state.max.bytes; delete unused groups or raise it".to_owned();
-                effects.events.push(Event::GroupWarning {
-                    group: key.group.to_string(),
-                    message,
-                });
+                let message = "the share partitions of this broker have reached seedlog.group.state.max.bytes; delete unused groups or raise it";
+                warn(&key, message.to_owned(), effects);
                 return Err(ErrorCode::GroupMaxSizeReached);
             }
-            (StateOp::Initialize { state_epoch, start }, _) => {
-                initialized(stored, state_epoch, start)?
-            }
+            (
+                StateOp::Initialize {
+                    state_epoch,
+                    start,
+                    position,
+                },
+                _,
+            ) => Snapshot {
+                position,
+                ..initialized(stored, state_epoch, start)?
+            },
             (op, Some(stored)) => updated(stored, op, self.planted)?,
             (op, None) => unreachable!("{op:?} needs a state"),
         };
@@ -158,10 +168,7 @@ fn write(
         let message = format!(
             "cannot write {bytes} bytes: max.message.bytes of __share_group_state allows {limit}"
         );
-        effects.events.push(Event::GroupWarning {
-            group: key.group.to_string(),
-            message,
-        });
+        warn(key, message, effects);
         return Err(ErrorCode::UnknownServerError);
     }
     effects.records.push(ShardRecord {
@@ -169,6 +176,11 @@ fn write(
         value: Some(value),
     });
     Ok(())
+}
+
+fn warn(key: &ShareKey, message: String, effects: &mut Effects) {
+    let group = key.group.to_string();
+    effects.events.push(Event::GroupWarning { group, message });
 }
 
 fn tombstone(key: &ShareKey) -> ShardRecord {
@@ -189,6 +201,13 @@ fn summary(stored: Option<&Snapshot>) -> StateResult {
     }
 }
 
+/// Whether the network has delayed a request past a later job of its group.
+fn is_stale(position: Option<JobPosition>, stored: &Snapshot) -> bool {
+    position
+        .zip(stored.position)
+        .is_some_and(|(position, latest)| position.is_before(&latest))
+}
+
 /// Kafka replaces the state in any case, so that a delayed duplicate moves a running group. Here it changes nothing.
 fn initialized(
     stored: Option<&Snapshot>,
@@ -205,6 +224,7 @@ fn initialized(
             state_epoch,
             leader_epoch: NO_LEADER,
             epochs: EpochTail::default(),
+            position: None,
             progress: Progress::at(start.max(UNSET)),
         }),
     }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     ids::{Epoch, Uuid},
-    share::{Progress, ShareKey, StateBatch},
+    share::{JobPosition, Progress, ShareKey, StateBatch},
 };
 
 const KEY: &[u8] =
@@ -36,6 +36,7 @@ fn snapshot_keeps_its_format() {
         state_epoch: 3,
         leader_epoch: 5,
         epochs: EpochTail::new(&[(Epoch(5), 64)]),
+        position: None,
         progress,
     };
     assert_eq!(
@@ -44,8 +45,27 @@ fn snapshot_keeps_its_format() {
     );
     assert_eq!(
         (decode_key(KEY).unwrap(), Snapshot::decode(VALUE).unwrap()),
-        (key, snapshot)
+        (key, snapshot.clone())
     );
+
+    let snapshot = Snapshot {
+        position: Some(JobPosition::new((Uuid([8; 16]), 1), Epoch(2), 3)),
+        ..snapshot
+    };
+    // The count of tagged fields is followed by 21 bytes.
+    let (fields, tags) = VALUE.split_at(VALUE.len() - 22);
+    let position = b"\0\0\0\x01\0\0\0\x02\0\0\0\0\0\0\0\x03";
+    let value = [
+        fields,
+        b"\x03",
+        &tags[1..],
+        b"\x91\x4e\x20",
+        &[8; 16],
+        position,
+    ]
+    .concat();
+    assert_eq!(snapshot.encode(1_000), value);
+    assert_eq!(Snapshot::decode(&value).unwrap(), snapshot);
 }
 
 #[test]

@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use kacrab_protocol::RawTaggedField;
+
 use crate::{
     ids::{Epoch, Uuid},
     protocol::{
-        ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody, leader_epochs,
+        ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody,
+        balancing::{tagged, untagged},
+        leader_epochs,
         messages::{
             self as m, delete_share_group_state_request as delete,
             delete_share_group_state_response as deleted,
@@ -17,7 +21,7 @@ use crate::{
             write_share_group_state_request as write, write_share_group_state_response as written,
         },
     },
-    share::{PartitionId, Progress, StateBatch, StateOp, StateResult},
+    share::{JobPosition, PartitionId, Progress, StateBatch, StateOp, StateResult},
 };
 
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
@@ -100,7 +104,7 @@ pub(super) const fn api_of(op: &StateOp) -> ApiKey {
         StateOp::Initialize { .. } => ApiKey::InitializeShareGroupState,
         StateOp::Read { .. } => ApiKey::ReadShareGroupState,
         StateOp::Write { .. } => ApiKey::WriteShareGroupState,
-        StateOp::Delete => ApiKey::DeleteShareGroupState,
+        StateOp::Delete(_) => ApiKey::DeleteShareGroupState,
         StateOp::Summarize => ApiKey::ReadShareGroupStateSummary,
         StateOp::ListEnd => ApiKey::ListOffsets,
     }
@@ -141,6 +145,24 @@ fn write_entry(partition: i32, op: &StateOp) -> write::PartitionData {
     })
 }
 
+fn delete_entry(partition: i32, op: &StateOp) -> delete::PartitionData {
+    let StateOp::Delete(position) = op else {
+        unreachable!("one API per request")
+    };
+    delete::PartitionData {
+        partition,
+        _unknown_tagged_fields: position_field(*position),
+    }
+}
+
+fn position_field(position: Option<JobPosition>) -> Vec<RawTaggedField> {
+    position.map_or_else(Vec::new, |position| tagged(position.encode()))
+}
+
+fn position_of(fields: &[RawTaggedField]) -> Option<JobPosition> {
+    JobPosition::decode(&untagged(fields)?)
+}
+
 /// Builds the request for operations of one API.
 pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBody {
     let group_id = KafkaString::from(group.to_owned());
@@ -150,13 +172,19 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
                 ops,
                 initialize::InitializeStateData,
                 |partition, op: &&StateOp| {
-                    let StateOp::Initialize { state_epoch, start } = **op else {
+                    let StateOp::Initialize {
+                        state_epoch,
+                        start,
+                        position,
+                    } = **op
+                    else {
                         unreachable!("one API per request")
                     };
                     with!(initialize::PartitionData {
                         partition,
                         state_epoch,
-                        start_offset: start
+                        start_offset: start,
+                        _unknown_tagged_fields: position_field(position)
                     })
                 }
             );
@@ -179,10 +207,8 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
                 topics
             }))
         }
-        StateOp::Delete => {
-            let topics = by_topic!(ops, delete::DeleteStateData, |partition, _| with!(
-                delete::PartitionData { partition }
-            ));
+        StateOp::Delete(_) => {
+            let topics = by_topic!(ops, delete::DeleteStateData, delete_entry);
             RequestBody::DeleteShareGroupState(with!(m::DeleteShareGroupStateRequestData {
                 group_id,
                 topics
@@ -207,7 +233,8 @@ pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, 
             &request.group_id,
             flatten!(request.topics, |it| Some(StateOp::Initialize {
                 state_epoch: it.state_epoch,
-                start: it.start_offset
+                start: it.start_offset,
+                position: position_of(&it._unknown_tagged_fields)
             })),
         ),
         RequestBody::ReadShareGroupState(request) => (
@@ -229,7 +256,9 @@ pub(super) fn operations(request: &RequestBody) -> (Arc<str>, Vec<(PartitionId, 
         ),
         RequestBody::DeleteShareGroupState(request) => (
             &request.group_id,
-            flatten!(request.topics, |it| Some(StateOp::Delete)),
+            flatten!(request.topics, |it| Some(StateOp::Delete(position_of(
+                &it._unknown_tagged_fields
+            )))),
         ),
         RequestBody::ReadShareGroupStateSummary(request) => (
             &request.group_id,

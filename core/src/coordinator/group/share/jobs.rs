@@ -179,9 +179,16 @@ impl Jobs {
         if self.topics.len() > before {
             self.store(step);
         }
-        let ops = starts
-            .into_iter()
-            .map(|(partition, start)| (partition, StateOp::Initialize { state_epoch, start }));
+        let ops = starts.into_iter().map(|(partition, start)| {
+            (
+                partition,
+                StateOp::Initialize {
+                    state_epoch,
+                    start,
+                    position: None,
+                },
+            )
+        });
         self.start(step, Purpose::Initialize, token, ops.collect());
     }
 
@@ -228,7 +235,7 @@ impl Jobs {
                 .topic_by_id(*id)
                 .into_iter()
                 .flat_map(|topic| partitions_of(topic));
-            ops.extend(partitions.map(|partition| (partition, StateOp::Delete)));
+            ops.extend(partitions.map(|partition| (partition, StateOp::Delete(None))));
         }
         if ops.is_empty() {
             return false;
