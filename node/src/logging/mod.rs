@@ -80,10 +80,9 @@ pub fn log(event: &Event) {
         Event::CoordinatorUnavailable { reason } => {
             tracing::warn!(reason, "a coordinator is unavailable");
         }
-        Event::CoordinatorWanted { client } => tracing::warn!(
-            %client,
-            "a client requested a coordinator for share groups, which are not supported"
-        ),
+        Event::CoordinatorWanted { client } => {
+            tracing::warn!(%client, "a client requested an unsupported kind of coordinator")
+        }
         Event::MetadataChanged(change) => metadata::log(change),
         Event::SettingOverridden(name) => tracing::warn!(
             config = name,
