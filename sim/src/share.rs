@@ -18,6 +18,8 @@ pub(crate) struct SharePlan {
     pub(crate) offsets: Target,
     /// The partitions of plain clients, then those that transactions write.
     pub(crate) data: Vec<Target>,
+    /// The transaction coordinator's partition.
+    pub(crate) transactions: Option<Place>,
 }
 
 /// The values are those of the protocol.

@@ -7,7 +7,7 @@ use crate::{
     plan::Aim,
     random::Streams,
     share::{GROUP, LOCK_MS, STATE_TOPIC, SharePlan},
-    transaction::OUTPUT_TOPIC,
+    transaction::{self, OUTPUT_TOPIC},
     workload::{Target, share},
 };
 
@@ -82,6 +82,9 @@ impl Scenario {
                 .into_iter()
                 .chain(targets(OUTPUT_TOPIC))
                 .collect(),
+            transactions: targets(transaction::STATE_TOPIC)
+                .next()
+                .map(|target| target.place),
         })
     }
 

@@ -114,14 +114,9 @@ impl ShareGroup {
     fn is_stuck(&self, model: &Ghost) -> bool {
         let coordinators = [self.plan.state.place, self.plan.offsets.place];
         let data = self.plan.data.iter().map(|target| target.place);
-        // An open transaction holds the group back too, so every partition counts.
-        model
-            .places()
-            .all()
-            .any(|place| !is_available(model, place))
-            || data
-                .chain(coordinators)
-                .any(|place| model.is_corrupt_everywhere(place))
+        // An open transaction holds the group back too.
+        let mut needed = data.chain(coordinators).chain(self.plan.transactions);
+        needed.any(|place| !is_available(model, place) || model.is_corrupt_everywhere(place))
             || coordinators
                 .iter()
                 .any(|place| may_have_lost_data(model, *place, SimTime::START))
