@@ -112,6 +112,18 @@ mod tests {
     }
 
     #[test]
+    fn flushed_offset_of_a_removed_replica_is_a_short_log() {
+        let topic_id = Uuid::from_random([5; 16]);
+        for (flushed, short_logs) in [(30, 1), (0, 0)] {
+            let mut disk = Disk::new(1);
+            let marks = FilePath::root(LogDirId(0)).join("synced-marks");
+            put(&mut disk, &marks, &lines(topic_id, flushed));
+            let logs = [(partition(), topic_id.to_string())];
+            assert_eq!(disk.short_logs(&logs).len(), short_logs);
+        }
+    }
+
+    #[test]
     fn higher_of_mark_and_checkpoint_counts_and_only_of_the_same_topic() {
         let root = FilePath::root(LogDirId(0));
         let topic_id = Uuid::from_random([5; 16]);

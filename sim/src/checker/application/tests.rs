@@ -3,9 +3,12 @@
 use super::*;
 use crate::{
     batch::ValueId,
-    checker::{Phase, Seen, bench},
+    checker::{NodeChange, Phase, Seen, bench},
+    disk::{DamageDone, Disk},
     ghost::Promise,
     history::{Acked, Acks, Note, Outcome, Places, Values, WriteId},
+    share::{AcknowledgeType, ShareObservation},
+    workload::Target,
 };
 
 const P: Place = Place(0);
@@ -156,6 +159,41 @@ impl History {
         }
     }
 
+    fn fault(&mut self, change: NodeChange<'_>) {
+        let (node, disk) = (0, &Disk::new(1));
+        self.ghost.see(self.now, &Seen::Node { node, change, disk });
+    }
+
+    /// A share group on partition 0 whose coordinators have partition 1. It does not use partition 2.
+    fn of_share_group() -> Self {
+        let partition = |partition| seedlog_core::ids::TopicPartition {
+            partition,
+            ..bench::partition()
+        };
+        let places = Places::new((0..3).map(partition).collect());
+        let plan = SharePlan {
+            nodes: 1,
+            delivery_limit: 3,
+            state: Target::new(&places, Place(1)),
+            offsets: Target::new(&places, Place(1)),
+            data: vec![Target::new(&places, P)],
+            transactions: None,
+        };
+        let mut history = Self::new(0, false);
+        history.ghost = Ghost::new(places, &[Promise::single(true); 3]);
+        history.checkers = history.checkers.with_share_group(Some(plan));
+        history
+    }
+
+    fn corrupt(&mut self, place: usize) {
+        let path = format!(
+            "{}/{:020}.log",
+            self.ghost.places().partition(Place(place)),
+            0
+        );
+        self.fault(NodeChange::Damaged(&DamageDone { path, at: 0 }));
+    }
+
     fn failed(&mut self) -> Option<&'static str> {
         self.findings.failed.pop().map(|finding| finding.checker)
     }
@@ -234,18 +272,7 @@ fn fetched_offset_is_the_last_acknowledged_or_an_unresolved_one() {
 fn a_loss_excuses_only_earlier_commits() {
     let mut history = History::new(1, false);
     history.commit(2);
-    let (change, disk) = (
-        crate::checker::NodeChange::Wiped,
-        &crate::disk::Disk::new(1),
-    );
-    history.ghost.see(
-        history.now,
-        &Seen::Node {
-            node: 0,
-            change,
-            disk,
-        },
-    );
+    history.fault(NodeChange::Wiped);
     history.fetch(-1);
     assert_eq!(history.failed(), None);
     history.commit(3);
@@ -300,4 +327,37 @@ fn group_must_be_quiet_confirmed_and_caught_up() {
         },
     );
     assert_eq!(history.judge(), None);
+}
+
+#[test]
+fn only_a_loss_in_its_own_partitions_excuses_a_share_group() {
+    for (place, is_excused) in [(0, true), (1, true), (2, false)] {
+        let mut history = History::of_share_group();
+        let delivery = |sent| {
+            Observation::Share(ShareObservation::Delivered {
+                place: P,
+                offsets: 0..1,
+                count: 1,
+                sent,
+            })
+        };
+        history.observe(0, delivery(history.now));
+        let accept = (P, 0..1, AcknowledgeType::Accept);
+        history.observe(
+            0,
+            Observation::Share(ShareObservation::Acknowledging(vec![accept.clone()])),
+        );
+        history.observe(
+            0,
+            Observation::Share(ShareObservation::Acknowledged {
+                acknowledgement: accept,
+                code: 0,
+                sent: history.now,
+            }),
+        );
+        history.corrupt(place);
+        history.observe(1, delivery(history.now));
+        assert_eq!(history.failed(), (!is_excused).then_some("ShareAccept"));
+        assert_eq!(history.judge(), (!is_excused).then_some("ShareDelivery"));
+    }
 }
