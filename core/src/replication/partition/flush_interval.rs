@@ -25,12 +25,13 @@ impl FlushInterval {
         log.written_end() - log.flushed_end() >= settings.flush_messages
     }
 
-    /// Requests an fsync if one is due.
+    /// Requests an fsync if one is due, or if a response `is_waiting` for it.
     pub(super) fn poll(
         &mut self,
         name: &TopicPartition,
         log: &Log,
         settings: &TopicSettings,
+        is_waiting: bool,
         now: Instant,
         effects: &mut Effects,
     ) {
@@ -40,7 +41,7 @@ impl FlushInterval {
             return;
         }
         self.oldest.get_or_insert(now);
-        effects.dirty |= self.in_flight.is_none() && Self::is_full(log, settings);
+        effects.dirty |= self.in_flight.is_none() && is_waiting;
         if self.deadline(settings).is_some_and(|due| due <= now) {
             self.is_elapsed = true;
             effects.dirty = true;

@@ -405,9 +405,9 @@ impl Partition {
             effects.synced |= synced > before;
             effects.dirty |= self.log.is_emptying() && self.log.needs_flush();
         }
-        let now = log.now.instant;
+        let (waits, now) = (self.awaits_flush(), log.now.instant);
         self.flush_interval
-            .poll(&self.name, &self.log, &self.settings, now, effects);
+            .poll(&self.name, &self.log, &self.settings, waits, now, effects);
         effects.dirty |= self.closing && self.log.needs_flush();
     }
 

@@ -101,11 +101,18 @@ impl Partition {
             FlushRule::Durable if !planted.has(Planted::B33) && !self.skips_fsync => {
                 self.log.flushed_end()
             }
-            FlushRule::Replicated if FlushInterval::is_full(&self.log, &self.settings) => {
-                self.log.flushed_end()
-            }
+            FlushRule::Replicated if self.awaits_flush() => self.log.flushed_end(),
             FlushRule::Durable | FlushRule::Replicated => self.log.written_end(),
         }
+    }
+
+    /// Returns whether only fsynced records count under the policy `replicated`.
+    ///
+    /// A reassignment deletes replicas that may have fsynced their records long ago, so a new replica must have done so too.
+    pub(super) fn awaits_flush(&self) -> bool {
+        let assignment = &self.assignment;
+        let is_joining = assignment.adding > 0 && !assignment.isr.contains(&assignment.local);
+        is_joining || FlushInterval::is_full(&self.log, &self.settings)
     }
 
     pub(crate) fn is_durable(&self) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     cluster::REPLICAS,
     model::{Controller, Record},
-    node::{Birth, Broker, FLUSHER, Marks, Out, Peer},
+    node::{Birth, Broker, FLUSHER, Marks, Out, Peer, assignment, settings},
 };
 use crate::{
     ids::{Epoch, NodeId},
@@ -104,6 +104,53 @@ impl Seat {
 fn members(asked: &AlterPartitionAsk) -> Vec<NodeId> {
     let isr = &asked.alterations[0].proposal.isr;
     isr.iter().map(|member| member.node).collect()
+}
+
+#[test]
+fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_policy() {
+    for adding in [0, 1] {
+        let mut controller = Controller::new(&REPLICAS[..2], 1);
+        let mut follower = Seat::new(&mut controller, FOLLOWER);
+        let mut leader = Seat::new(&mut controller, LEADER);
+        leader.learn(&controller);
+        leader.work();
+        assert!(leader.broker.produce(0, &leader.disk, Acks::Leader, 0));
+        leader.work();
+        follower.learn(&controller);
+        let mut assigned = assignment(&controller.partition, FOLLOWER, &REPLICAS[..2]);
+        assigned.adding = adding;
+        follower.broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, |partition, log, effects| {
+                partition.set_settings(settings(FlushRule::Replicated), effects);
+                partition.assign(log, assigned, effects);
+            });
+        });
+        let peer = Peer {
+            node: FOLLOWER,
+            incarnation: 1,
+            broker_epoch: follower.broker.epoch,
+        };
+        let next_fetch = |follower: &mut Seat| {
+            let fetch = follower.work().into_iter().find_map(|out| match out {
+                Out::Fetch(LEADER, request) => Some(request),
+                _ => None,
+            });
+            fetch.expect("a follower goes on fetching")
+        };
+        leader
+            .broker
+            .on_fetch(0, &leader.disk, peer, &next_fetch(&mut follower));
+        for response in leader.work() {
+            if let Out::Fetched(_, number, response) = response {
+                follower
+                    .broker
+                    .on_fetched(0, &follower.disk, LEADER, number, response);
+            }
+        }
+        next_fetch(&mut follower);
+        let log = follower.broker.partition().log();
+        assert_eq!((log.end(), log.flushed_end()), (1, adding as i64));
+    }
 }
 
 #[test]

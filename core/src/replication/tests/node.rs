@@ -582,7 +582,11 @@ impl Broker {
     }
 }
 
-fn assignment(assigned: &Assigned, local: NodeId, replicas: &[NodeId]) -> LeaderAssignment {
+pub(super) fn assignment(
+    assigned: &Assigned,
+    local: NodeId,
+    replicas: &[NodeId],
+) -> LeaderAssignment {
     LeaderAssignment {
         epoch: assigned.epoch,
         partition_epoch: assigned.partition_epoch,
