@@ -278,3 +278,23 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
     );
     assert_eq!(member.fetch(&mut host, None), [(7, 8, 1)]);
 }
+
+#[test]
+fn share_coordinator_is_found_only_for_a_well_formed_key() {
+    let (mut host, member) = started();
+    let topic = crate::ids::Uuid::from(member.topic);
+    let keys = [
+        format!("a:b:{topic}:0"),
+        format!(" :{topic}:0"),
+        format!("a:{topic}:x"),
+        "a:b:0".to_owned(),
+        "a".to_owned(),
+    ];
+    let request = FindCoordinatorRequestData::default()
+        .with_key_type(2)
+        .with_coordinator_keys(keys.map(KafkaString::from).into());
+    let found = host.ask(6, &request).coordinators;
+    let codes: Vec<_> = found.iter().map(|it| it.error_code).collect();
+    let invalid = ErrorCode::InvalidRequest.code();
+    assert_eq!(codes, [0, invalid, invalid, invalid, invalid]);
+}

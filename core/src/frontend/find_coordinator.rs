@@ -26,6 +26,7 @@ use crate::{
             FindCoordinatorResponseData,
         },
     },
+    share::ShareKey,
     time::Instant,
 };
 
@@ -250,6 +251,9 @@ impl Lookup {
             "NONE"
         };
         let coordinators = self.keys.into_iter().map(|key| {
+            if self.topic == SHARE_STATE_TOPIC && !ShareKey::is_coordinator_key(key.as_str()) {
+                return failure(key, ErrorCode::InvalidRequest);
+            }
             find(services.cluster, listener, self.topic, &key)
                 .map(|found| found.with_error_message(Some(KafkaString::from_static(message))))
                 .unwrap_or_else(|| failure(key, ErrorCode::CoordinatorNotAvailable))

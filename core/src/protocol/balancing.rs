@@ -4,7 +4,7 @@
 //! Integers are big-endian and lengths are 32 bits. A later release may append fields.
 
 use bytes::{Buf, BufMut, Bytes};
-use kacrab_protocol::RawTaggedField;
+pub(crate) use kacrab_protocol::RawTaggedField;
 
 use super::messages::{
     AlterPartitionReassignmentsRequestData, AlterPartitionReassignmentsResponseData,

@@ -49,6 +49,16 @@ impl ShareKey {
     pub(crate) fn coordinator_key(&self) -> String {
         format!("{}:{}:{}", self.group, self.partition.0, self.partition.1)
     }
+
+    /// Whether `text` has the form of [`Self::coordinator_key`]. The group id may contain colons.
+    pub(crate) fn is_coordinator_key(text: &str) -> bool {
+        let mut fields = text.rsplitn(3, ':');
+        fields
+            .next()
+            .is_some_and(|index| index.parse::<i32>().is_ok())
+            && fields.next().and_then(Uuid::from_base64).is_some()
+            && fields.next().is_some_and(|group| !group.trim().is_empty())
+    }
 }
 
 /// A request about one share partition.

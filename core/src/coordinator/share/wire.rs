@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use kacrab_protocol::RawTaggedField;
-
 use crate::{
     ids::{Epoch, Uuid},
     protocol::{
         ApiKey, ErrorCode, KafkaString, RequestBody, ResponseBody,
-        balancing::{tagged, untagged},
+        balancing::{RawTaggedField, tagged, untagged},
         leader_epochs,
         messages::{
             self as m, delete_share_group_state_request as delete,
