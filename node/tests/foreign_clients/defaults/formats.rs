@@ -1,4 +1,4 @@
-//! Kafka's own tools decode `__consumer_offsets` and producer snapshots.
+//! Kafka's own tools decode `__consumer_offsets`, `__share_group_state` and producer snapshots.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,6 +16,7 @@ use super::{
 use crate::broker::Process;
 
 const NAME: &str = "formats";
+const OFFSETS: &str = "__consumer_offsets";
 const RECORDS: usize = 7;
 
 pub(super) fn check(target: &Target, broker: Process, data: &Path) -> String {
@@ -33,15 +34,30 @@ pub(super) fn check(target: &Target, broker: Process, data: &Path) -> String {
     await_values(&mut by_regex, &values);
     by_regex[0].stop();
 
-    formatter_prints(target, "Offsets", |key, value| {
+    formatter_prints(target, OFFSETS, "Offsets", |key, value| {
         *key == json!({ "group": NAME, "topic": NAME, "partition": partition })
             && value["offset"] == RECORDS
     });
-    formatter_prints(target, "GroupMetadata", |key, value| {
+    formatter_prints(target, OFFSETS, "GroupMetadata", |key, value| {
         key["group"] == NAME
             && value["protocol"] == "range"
             && value["members"][0]["clientId"] == "rdkafka"
     });
+    let mut share_member = applications.tool(
+        "consumer.ConsoleShareConsumer",
+        "--topic formats --group shared",
+    );
+    formatter_prints(
+        target,
+        "__share_group_state",
+        "group.share.ShareGroupState",
+        |key, value| {
+            key["groupId"] == "shared"
+                && key["partition"] == partition
+                && value["startOffset"] == RECORDS
+        },
+    );
+    share_member.stop();
     broker.stop();
 
     let types = record_types(target, data);
@@ -63,13 +79,18 @@ pub(super) fn check(target: &Target, broker: Process, data: &Path) -> String {
     }
     assert_eq!(producer["firstSequence:"], batch["baseSequence:"]);
     assert_eq!(producer["timestamp:"], batch["CreateTime:"]);
-    format!("two formatters, record types {types:?}, a producer snapshot")
+    format!("three formatters, record types {types:?}, a producer snapshot")
 }
 
 /// Waits until a formatter of the console consumer prints a matching key and value.
-fn formatter_prints(target: &Target, kind: &str, matches: impl Fn(&Value, &Value) -> bool) {
+fn formatter_prints(
+    target: &Target,
+    topic: &str,
+    kind: &str,
+    matches: impl Fn(&Value, &Value) -> bool,
+) {
     let formatter = format!("org.apache.kafka.tools.consumer.{kind}MessageFormatter");
-    let arguments = format!("--topic __consumer_offsets --from-beginning --formatter {formatter}");
+    let arguments = format!("--topic {topic} --from-beginning --formatter {formatter}");
     let mut consumer = target
         .applications
         .tool("consumer.ConsoleConsumer", &arguments);
@@ -108,9 +129,9 @@ fn record_types(target: &Target, data: &Path) -> BTreeSet<u16> {
     let types: BTreeSet<u16> = records
         .filter_map(|line| decode(line).unwrap_or_else(|| panic!("not decoded: {line}")))
         .collect();
-    // An offset, a classic group, the five records of a KIP-848 group, and a resolved regex.
+    // An offset, a classic group, the five records of a KIP-848 group, the three of a share group, and a resolved regex.
     assert!(
-        types.is_superset(&[1, 2, 3, 5, 6, 7, 8, 16].into()),
+        types.is_superset(&[1, 2, 3, 5, 6, 7, 8, 10, 11, 15, 16].into()),
         "{types:?}"
     );
     types

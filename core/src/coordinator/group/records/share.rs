@@ -135,3 +135,54 @@ impl Value for StateTopics {
         reader.end().map(|()| topics)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_format<V: Value + PartialEq + std::fmt::Debug>(value: &V, bytes: &[u8]) {
+        assert_eq!(value.encode(), bytes);
+        assert_eq!(V::decode(bytes).unwrap(), *value);
+        assert!((0..bytes.len()).all(|len| V::decode(&bytes[..len]).is_err()));
+    }
+
+    /// The fixtures of `share.version` 1.
+    #[test]
+    fn records_keep_their_format() {
+        assert_format(&ShareEpoch(7), b"\0\0\0\0\0\x07\0\0\0\0\0\0\0\0\0");
+        let member = ShareMember {
+            rack_id: None,
+            client_id: "app".into(),
+            client_host: "/::1".into(),
+            topics: ["jobs".into()].into(),
+        };
+        assert_format(&member, b"\0\0\0\x04app\x05/::1\x02\x05jobs\0");
+
+        let topic = |id, name: &str, initialized: &[i32], is_deleting| {
+            let (name, initialized) = (name.into(), initialized.iter().copied().collect());
+            (
+                Uuid([id; 16]),
+                StateTopic {
+                    name,
+                    initialized,
+                    is_deleting,
+                },
+            )
+        };
+        let topics = StateTopics::from([
+            topic(1, "a", &[], false),
+            topic(2, "b", &[3], false),
+            topic(3, "c", &[], true),
+        ]);
+        let bytes: [&[u8]; 7] = [
+            b"\0\0\x02",
+            &[1; 16],
+            b"\x02a\x01\0\x02",
+            &[2; 16],
+            b"\x02b\x02\0\0\0\x03\0\x02",
+            &[3; 16],
+            b"\x02c\0\0",
+        ];
+        assert_format(&topics, &bytes.concat());
+    }
+}
