@@ -132,10 +132,14 @@ impl HwMonotonicView {
         (left, by): (SimTime, Option<usize>),
         verdict: &mut Verdict<'_>,
     ) {
-        // The only copy speaks for itself, over all its epochs.
+        // The only copy speaks for itself, over all its epochs, until it is moved to another broker.
         let epoch = |place| {
             if ghost.promise(place).copies == 1 {
-                return Some(Epoch(0));
+                let state = ghost.committed_state(place);
+                let is_removed = state.zip(by).is_some_and(|(state, by)| {
+                    state.replicas.iter().all(|id| ghost.node(*id) != Some(by))
+                });
+                return (!is_removed).then_some(Epoch(0));
             }
             ghost.leadership(by?, place, left)
         };

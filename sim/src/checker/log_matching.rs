@@ -47,6 +47,7 @@ mod tests {
             bench::{Bench, REPLICATED, log_of_epochs, sound},
         },
         disk::DamageDone,
+        node::PartitionProbe,
     };
 
     fn copies(one: &[(i64, i64, i32)], other: &[(i64, i64, i32)]) -> Bench<LogMatching> {
@@ -78,6 +79,25 @@ mod tests {
         bench.node(NodeChange::Damaged(&DamageDone { path, at: 15 }));
         bench.probe(sound());
         assert!(bench.is_ok());
+    }
+
+    /// Cluster seed 0xb1124: a full disk rolled back a batch that was already in a later segment.
+    #[test]
+    fn batch_above_the_written_end_may_be_replaced() {
+        for (written, is_ok) in [(5, true), (10, false)] {
+            let mut bench = Bench::of(LogMatching, REPLICATED);
+            log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 10, 0)]);
+            bench.probe(PartitionProbe {
+                written,
+                flushed: 5,
+                high_watermark: 5,
+                ..sound()
+            });
+            bench.on(1);
+            log_of_epochs(&mut bench.disk, &[(0, 5, 0), (5, 9, 0)]);
+            bench.probe(sound());
+            assert_eq!(bench.is_ok(), is_ok);
+        }
     }
 
     #[test]

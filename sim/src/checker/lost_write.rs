@@ -59,12 +59,12 @@ fn is_unreadable(ghost: &Ghost, write: &Write, offset: i64) -> bool {
 }
 
 /// Looks for all values of an acknowledged write in the drain; says which are missing without an excuse.
-pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
+pub(super) fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
         return;
     };
     let place = write.place;
-    let read = ghost.drained(place);
+    let read = model.drained(place);
     let mut missing = Vec::new();
     for (offset, value) in (acked.base..).zip(write.values.iter()) {
         if read
@@ -73,26 +73,30 @@ pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verd
         {
             continue;
         }
-        match ghost.excuse_of(write, offset) {
+        match model.excuse_of(write, offset) {
             Some(Excuse::Unsynced) => verdict.allow("unsynced record lost by power loss"),
             Some(Excuse::Trimmed) => verdict.allow("record deleted by retention or DeleteRecords"),
             Some(Excuse::Damaged) => verdict.allow("record of a damaged partition"),
-            Some(Excuse::PastMark) => verdict.allow(past_mark(ghost, place)),
+            Some(Excuse::PastMark) => verdict.allow(past_mark(model, place)),
             Some(Excuse::Beyond) => verdict.allow("record on a disk that broke every promise"),
             Some(Excuse::Failover) => {
                 verdict.allow("record of a deposed leader that nobody else had")
             }
             Some(Excuse::Unclean) => verdict.allow("record lost by an unclean election"),
-            None if waits(ghost, place, offset) => {
+            None if waits(model, place, offset) => {
                 verdict.allow("record that waits for a node that never comes back");
             }
-            None if is_unreadable(ghost, write, offset) => {
+            None if is_unreadable(model, write, offset) => {
                 verdict.allow("record of a partition that a lasting fault keeps unreadable");
             }
-            None if ghost.drained_bounds(place).is_none() => {
+            None if model.drained_bounds(place).is_none() => {
+                let copies = model.copies(place).iter();
+                let ends: Vec<_> = copies
+                    .map(|(node, copy)| (node + 1, copy.safe.written))
+                    .collect();
                 verdict.unknown(
                     "acknowledged values are found by the drain",
-                    format!("{} could not be drained", ghost.places().partition(place)),
+                    format!("{} could not be drained; offset {offset} is acknowledged, and (broker, log end) is {ends:?}", model.places().partition(place)),
                 );
                 return;
             }
@@ -108,7 +112,7 @@ pub(super) fn find(ghost: &Ghost, id: WriteId, write: &Write, verdict: &mut Verd
                 id.0,
                 write.acks.wire(),
                 acked.base,
-                ghost.places().partition(place)
+                model.places().partition(place)
             ),
             format!(
                 "{} of {} values missing; first {value} at offset {offset}: the drain found {there:?} there, \

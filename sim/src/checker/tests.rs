@@ -15,15 +15,17 @@ use super::{
     commit_durable::CommitDurable,
     converges::IsrRegrow,
     durability::Durability,
+    hw_monotonic_view::HwMonotonicView,
     leader_completeness::LeaderCompleteness,
     lost_write::LostWrite,
     recovery_oracle::RecoveryOracle,
 };
 use crate::{
     disk::{DamageDone, Disk},
-    ghost::Promise,
-    history::{Acks, Place},
+    ghost::{Promise, safe_ends},
+    history::{Acks, Note, Place},
     node::{PartitionProbe, Probe},
+    time::SimTime,
 };
 
 const ALL: &[i32] = &[1, 2, 3];
@@ -307,7 +309,27 @@ fn even_an_unclean_election_must_not_pass_over_a_longer_live_log() {
 
 /// All nodes crash, and those in `lost` never return. Returns whether the others must elect a leader.
 fn is_leader_due(promise: Promise, isr: &[i32], lost: &[usize], has_diverged: bool) -> bool {
-    let mut bench = acknowledged(Availability::default(), promise, isr);
+    let bench = acknowledged(Availability::default(), promise, isr);
+    is_leader_due_after(bench, isr, lost, has_diverged)
+}
+
+/// Cluster seed 0xb11da.
+#[test]
+fn replica_that_leaves_the_isr_in_the_step_of_a_commit_is_a_holder_if_the_commit_needed_it() {
+    for (min_isr, is_due) in [(2, true), (3, false)] {
+        let mut bench = acknowledged(Availability::default(), policy(false, min_isr), ALL);
+        log(&mut bench.disk, &[(10, 11)]);
+        bench.probe(replica(0, &[1, 2], 11));
+        assert_eq!(is_leader_due_after(bench, &[1, 2], &[2], false), is_due);
+    }
+}
+
+fn is_leader_due_after(
+    mut bench: Bench<Availability>,
+    isr: &[i32],
+    lost: &[usize],
+    has_diverged: bool,
+) -> bool {
     for node in 0..3 {
         bench.on(node);
         bench.node(NodeChange::Crashed);
@@ -463,22 +485,54 @@ fn recovery_may_drop_only_deleted_records() {
     }
 }
 
+/// Commits metadata in which the only replica is on the first node or, if that `is_removed`, on the second.
+fn leave_one_replica<C: Checker>(bench: &mut Bench<C>, is_removed: bool) {
+    let mut records = election(false);
+    let only = NodeId(if is_removed { 2 } else { 1 });
+    let moved = Record::from(PartitionChangeV1 {
+        replicas: Some(vec![only]),
+        directories: Some(vec![Uuid::ZERO]),
+        isr: Some(vec![only]),
+        leader: Some(only),
+        ..PartitionChangeV1::none(OLD_ID, 0)
+    });
+    records.push(moved.encode().unwrap().into());
+    let end = metadata_records(&mut bench.disk, &records);
+    bench.quorum_of((1, 1), end, end);
+}
+
+/// Cluster seed 0xb3157.
+#[test]
+fn end_told_by_a_removed_replica_does_not_bind_its_successor() {
+    for is_removed in [false, true] {
+        let mut bench = Bench::new(HwMonotonicView::default(), false);
+        leave_one_replica(&mut bench, is_removed);
+        let bounds = |end, asked: SimTime| Note::Bounds {
+            place: Place(0),
+            start: None,
+            end: Some(end),
+            asked: asked.as_nanos(),
+        };
+        bench.late_note(&bounds(5, bench.now()), bench.now());
+        bench.pass_millis(10);
+        bench.note(bounds(4, bench.now()));
+        assert_eq!(bench.is_ok(), is_removed);
+    }
+}
+
+/// Cluster seed 0xb20e1.
+#[test]
+fn torn_base_offset_does_not_hide_the_batches_before_it() {
+    let mut disk = Disk::new(1);
+    log(&mut disk, &[(0, 5), (5, 10), (0, 3)]);
+    assert_eq!(safe_ends(&disk, "t-0").written, 10);
+}
+
 #[test]
 fn only_a_removed_replica_may_lack_what_its_late_response_acknowledges() {
     for is_removed in [false, true] {
         let mut bench = Bench::of(CommitDurable::default(), policy(true, 1));
-        let mut records = election(false);
-        let only = NodeId(if is_removed { 2 } else { 1 });
-        let moved = Record::from(PartitionChangeV1 {
-            replicas: Some(vec![only]),
-            directories: Some(vec![Uuid::ZERO]),
-            isr: Some(vec![only]),
-            leader: Some(only),
-            ..PartitionChangeV1::none(OLD_ID, 0)
-        });
-        records.push(moved.encode().unwrap().into());
-        let end = metadata_records(&mut bench.disk, &records);
-        bench.quorum_of((1, 1), end, end);
+        leave_one_replica(&mut bench, is_removed);
         bench.write(1, Acks::All, 5);
         bench.caused_ack(1, 0, Some(bench.disk.step()));
         let findings = bench.findings();

@@ -24,7 +24,8 @@ struct Known {
 }
 
 impl Batches {
-    /// Looks at what is new on a disk whose log ends at `end`. A corrupt log's offsets and epochs are not the broker's doing.
+    /// Looks at what is new on a disk whose log is written up to `end`. Nobody can read a batch above that, and a failed write takes
+    /// it back. A corrupt log's offsets and epochs are not the broker's doing.
     pub(super) fn see(
         &mut self,
         node: usize,
@@ -38,7 +39,7 @@ impl Batches {
         let marks = marks_from(disk, folder, from.saturating_sub(1));
         let mut before: Option<&BatchMark> = None;
         for mark in &marks {
-            if is_corrupt {
+            if is_corrupt || mark.last >= end {
                 self.digests.insert(mark.digest);
             } else if mark.last >= from {
                 self.note(node, mark, before);

@@ -153,7 +153,8 @@ impl Copies {
             copy.safe = safe_ends(disk, &folder);
             copy.looked = (probe.written, probe.flushed);
             copy.holds = copy.holds.min(copy_end);
-            self.batches.see(node, disk, &folder, probe.end, is_corrupt);
+            self.batches
+                .see(node, disk, &folder, probe.written, is_corrupt);
         }
         let leads_now = probe.leads
             && self.newest() == Some(probe.leader_epoch)
@@ -415,7 +416,9 @@ pub fn safe_ends(disk: &Disk, folder: &str) -> SafeEnds {
     for segment in disk.tail_segments(folder) {
         let marks = disk.batches(segment);
         let Some(last) = marks.last() else { continue };
-        ends.written = last.last + 1;
+        // A torn write can zero the last batch's base offset, which no checksum covers.
+        let latest = marks.iter().rev().take(2).map(|mark| mark.last + 1);
+        ends.written = latest.fold(ends.written, i64::max);
         if !is_durable {
             continue;
         }

@@ -80,7 +80,8 @@ impl Ghost {
         let holders = &mut known.holders;
         let now = (leader.leader_epoch, leader.high_watermark);
         let before = std::mem::replace(&mut holders.high_watermark, now);
-        if before.0 == now.0 && before.1 < now.1 {
+        // Below min ISR, the commit came under an earlier ISR of the same step.
+        if before.0 == now.0 && before.1 < now.1 && has_min_isr {
             holders.possible.clear();
         }
         holders.was_led = true;

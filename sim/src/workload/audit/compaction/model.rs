@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reader::Snapshot;
-use crate::workload::audit::script::{Step, check, equal};
+use crate::workload::audit::script::{Step, check, equal, require};
 
 /// A record. Its timestamp is unique, which identifies tombstones too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -62,6 +62,14 @@ impl Model {
         Ok(())
     }
 
+    /// Whether a write of this key may follow all known records. A replica may have compacted the key's earlier records, and
+    /// have restarted with a high watermark below that write.
+    fn may_end_with(&self, key: Option<u8>) -> bool {
+        let last = self.committed.values().next_back();
+        let mut writes = self.unacknowledged.iter();
+        writes.any(|entry| entry.key == key && Some(entry) > last)
+    }
+
     /// Checks the keys of a log that passed [`Self::identify`], and returns whether it is fully compacted.
     pub(super) fn judge(&self, log: &Snapshot) -> Step<bool> {
         check(
@@ -91,6 +99,7 @@ impl Model {
                 )?;
                 compacted.extend((!expires(&entry)).then_some((offset, entry)));
             } else {
+                require(!self.may_end_with(key), "the replica may lag")?;
                 check(
                     expires(&entry) || self.unacknowledged.iter().any(expires),
                     "a key disappears only when its tombstone expires",
@@ -161,5 +170,28 @@ mod tests {
             };
             assert_eq!(found, violated, "{offsets:?}");
         }
+    }
+
+    /// Cluster seed 0xb10ee.
+    #[test]
+    fn key_may_be_missing_only_until_its_unacknowledged_write_is_overtaken() {
+        let entry = |timestamp, key| Entry {
+            timestamp,
+            key: Some(key),
+            value: Some(0),
+        };
+        let mut model = Model {
+            unacknowledged: [entry(2, 1)].into(),
+            ..Model::default()
+        };
+        model.acknowledge(0, &[entry(0, 1), entry(1, 2)]).unwrap();
+        let mut snapshot = Snapshot {
+            visible: [(1, entry(1, 2))].into(),
+            ..Snapshot::default()
+        };
+        assert!(matches!(model.judge(&snapshot), Err(Stop::Interrupted(_))));
+        model.acknowledge(2, &[entry(3, 3)]).unwrap();
+        snapshot.visible.insert(2, entry(3, 3));
+        assert!(matches!(model.judge(&snapshot), Err(Stop::Wrong(..))));
     }
 }
