@@ -178,12 +178,12 @@ pub(super) fn request(group: &str, ops: &[(PartitionId, &StateOp)]) -> RequestBo
                     else {
                         unreachable!("one API per request")
                     };
-                    with!(initialize::PartitionData {
+                    initialize::PartitionData {
                         partition,
                         state_epoch,
                         start_offset: start,
-                        _unknown_tagged_fields: position_field(position)
-                    })
+                        _unknown_tagged_fields: position_field(position),
+                    }
                 }
             );
             RequestBody::InitializeShareGroupState(with!(m::InitializeShareGroupStateRequestData {
