@@ -135,10 +135,7 @@ impl HwMonotonicView {
         // The only copy speaks for itself, over all its epochs, until it is moved to another broker.
         let epoch = |place| {
             if ghost.promise(place).copies == 1 {
-                let state = ghost.committed_state(place);
-                let is_removed = state.zip(by).is_some_and(|(state, by)| {
-                    state.replicas.iter().all(|id| ghost.node(*id) != Some(by))
-                });
+                let is_removed = by.is_some_and(|node| is_removed(ghost, place, node));
                 return (!is_removed).then_some(Epoch(0));
             }
             ghost.leadership(by?, place, left)
@@ -251,6 +248,11 @@ impl HwMonotonicView {
             }
         }
     }
+}
+
+fn is_removed(model: &Ghost, place: Place, node: usize) -> bool {
+    let state = model.committed_state(place);
+    state.is_some_and(|it| it.replicas.iter().all(|id| model.node(*id) != Some(node)))
 }
 
 /// What a leader answered.
