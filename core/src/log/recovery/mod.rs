@@ -10,8 +10,9 @@
 //! | `Load` | the topic id and the epoch and cleaner checkpoints are read | `Metadata` or `Segments`; ends if the topic differs |
 //! | `Metadata` | `partition.metadata` is written, unless it is known to be durable | `Segments` |
 //! | `Segments` | the listed segments are adopted | `Indexes`, or done if there are none |
-//! | `Indexes` | the indexes of the segment with the recovery point are read | `Scan`, or done after a clean shutdown |
-//! | `Scan` | the batches from the recovery point on are verified | `Truncate` |
+//! | `Indexes` | the indexes of the segment with the recovery point are read | `Shorten` or `Scan`, or done if it is cleanly empty |
+//! | `Shorten`, `ShortenSync` | before corrupt indexes are rebuilt, the offset index is truncated and fsynced | `Scan` |
+//! | `Scan` | the batches from the recovery point on are verified | `Truncate`, or `Shorten` if an index was wrong |
 //! | `Truncate` | a torn tail is truncated | `Sync` |
 //! | `Sync` | the recovered batches are fsynced | done |
 //!
@@ -109,6 +110,8 @@ enum Step {
     Metadata,
     Segments,
     Indexes,
+    Shorten,
+    ShortenSync,
     Scan,
     Truncate,
     Sync,
@@ -316,6 +319,8 @@ impl Recovery {
             Step::Metadata => return Ok(Some(self.identified())),
             Step::Segments => return self.load_segments(w),
             Step::Indexes => return Ok(self.on_indexes_read(w)),
+            Step::Shorten => self.sync_offset_index(w),
+            Step::ShortenSync => self.scan_from_index(w),
             Step::Scan => self.on_chunk_read(w)?,
             Step::Truncate => return Ok(self.sync_recovered(w)),
             Step::Sync => {

@@ -33,7 +33,7 @@ pub(super) struct Scan {
     /// The position came from an index, which may be corrupt.
     from_index: bool,
     has_batches: bool,
-    /// The shutdown was clean, and the last batches are read only to confirm the log end.
+    /// The shutdown was clean, so the indexes are complete and the last batches are read only to confirm the log end.
     only_verifies_end: bool,
 }
 
@@ -129,14 +129,18 @@ impl Recovery {
             && is_empty == (point == base)
             && is_empty == times.is_empty()
             && first.is_none_or(|facts| facts.base == base);
-        // If its last segment were missing, the next append would turn the loss into a valid gap.
-        self.scan.only_verifies_end = is_clean && w.env.may_have_gaps && !is_empty;
-        if is_clean && !self.scan.only_verifies_end {
+        if is_clean {
             let indexed = offsets.last().map_or(0, |entry| u64::from(entry.position));
             let index = MemoryIndex::resume(base, offsets, times, log_len - indexed);
             segment.indexes = Indexes::Memory(Box::new(index));
             self.end = point;
-            return Some(self.done());
+            if is_empty {
+                return Some(self.done());
+            }
+            // An older copy of the directory looks as clean. As leader it would make followers truncate what it lacks.
+            self.scan.only_verifies_end = true;
+            self.scan_from_index(w);
+            return None;
         }
         offsets.retain(|entry| entry.offset(base) < before);
         if !times_valid {
@@ -147,12 +151,47 @@ impl Recovery {
         }
         let last = offsets.last().copied();
         times.retain(|entry| last.is_some_and(|last| entry.relative <= last.relative));
-        if !is_valid {
-            segment.report_rebuild(&mut w.env);
-        }
         segment.indexes = Indexes::Memory(Box::new(MemoryIndex::resume(base, offsets, times, 0)));
-        self.start_scan(w, last.map(|entry| (entry.position, entry.offset(base))));
+        if is_valid {
+            self.scan_from_index(w);
+        } else {
+            self.rebuild_indexes(w);
+        }
         None
+    }
+
+    /// Rebuilds the indexes after their entries in memory. The offset index is truncated durably first: if a power loss undid
+    /// only that, the next recovery would trust a time index that lacks entries.
+    fn rebuild_indexes(&mut self, w: &mut Writer<'_>) {
+        let segment = &w.segments[self.at];
+        segment.report_rebuild(&mut w.env);
+        self.scan.only_verifies_end = false;
+        let (len, _) = segment.memory().expect("the scan has an index").file_lens();
+        match segment.offset_index.id {
+            // Entries past the recovery point are never trusted.
+            Some(file) if segment.base < self.recovery_point => {
+                self.step = Step::Shorten;
+                let slot = Slot::Required(FileKind::OffsetIndex);
+                self.submit(&mut w.env, FileOp::Truncate { file, len }, slot);
+            }
+            _ => self.scan_from_index(w),
+        }
+    }
+
+    pub(super) fn sync_offset_index(&mut self, w: &mut Writer<'_>) {
+        self.step = Step::ShortenSync;
+        if let Some(file) = w.segments[self.at].offset_index.sync_target() {
+            let (files, dirs) = (vec![file], Vec::new());
+            self.submit(&mut w.env, FileOp::Sync { files, dirs }, Slot::Sync);
+        }
+    }
+
+    pub(super) fn scan_from_index(&mut self, w: &mut Writer<'_>) {
+        let segment = &w.segments[self.at];
+        let index = segment.memory().expect("the scan has an index");
+        let last = index.offsets().last();
+        let entry = last.map(|entry| (entry.position, entry.offset(segment.base)));
+        self.start_scan(w, entry);
     }
 
     /// Starts at the position and last offset of an index entry, or at the start of the segment.
@@ -167,7 +206,9 @@ impl Recovery {
         if self.scan.position == 0 {
             segment.first_timestamp = None;
         }
-        self.truncate_indexes(w);
+        if !self.scan.only_verifies_end {
+            self.truncate_indexes(w);
+        }
         self.read_chunk(w, CHUNK_BYTES);
     }
 
@@ -215,9 +256,8 @@ impl Recovery {
             ChunkEnd::Corrupt if self.scan.from_index => {
                 // The index may be the corrupt part, so the segment is read from its start.
                 let segment = w.segments.at_mut(self.at);
-                segment.report_rebuild(&mut w.env);
                 segment.indexes = Indexes::Memory(Box::new(MemoryIndex::new(segment.base)));
-                self.start_scan(w, None);
+                self.rebuild_indexes(w);
             }
             ChunkEnd::Corrupt => self.end_scan(w, OfflineReason::CORRUPT)?,
             ChunkEnd::Stop => {
@@ -295,8 +335,10 @@ impl Recovery {
         if scan.position == 0 {
             segment.first_timestamp = Some(facts.max_timestamp);
         }
-        let index = segment.memory_mut().expect("the scan has an index");
-        index_batch(index, facts, scan.position, w.env.config);
+        if !scan.only_verifies_end || facts.next() > self.recovery_point {
+            let index = segment.memory_mut().expect("the scan has an index");
+            index_batch(index, facts, scan.position, w.env.config);
+        }
         if !std::mem::replace(&mut scan.has_batches, true) {
             w.epochs.start_recovery(facts.base);
         }

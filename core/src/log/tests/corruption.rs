@@ -212,6 +212,40 @@ fn zeroed_time_index_of_the_active_segment_is_rebuilt_without_a_gap() {
     assert_eq!(disk.files(&dir())[name], intact);
 }
 
+/// Found by seeds 0xa1051 and 0xa10d0.
+#[test]
+fn power_loss_during_an_index_rebuild_leaves_no_gap_in_the_time_index() {
+    let mut config = small_config();
+    config.segment_bytes = 1 << 20;
+    let mut host = Host::new(config.clone(), fresh());
+    host.open();
+    host.run();
+    for at in 0..40 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.run();
+    let name = "00000000000000000000.timeindex";
+    let (mut disk, mut hint) = host.stop();
+    hint.clean = false;
+    let intact = disk.files(&dir()).remove(name).unwrap();
+    disk.overwrite(&dir().join(name), Some(intact[..13].to_vec()));
+    for budget in 0.. {
+        let mut host = Host::on(disk.clone(), config.clone(), hint);
+        host.budget = budget;
+        host.open();
+        let is_over = host.run();
+        for seed in 0..16 {
+            let mut disk = host.disk.clone();
+            disk.crash(Keep::Some(2 * seed));
+            let (disk, _) = Host::opened(disk, config.clone(), hint).stop();
+            assert_eq!(disk.files(&dir())[name], intact, "{budget}, {seed}");
+        }
+        if is_over {
+            break;
+        }
+    }
+}
+
 #[test]
 fn wrong_index_position_in_the_active_segment_does_not_fail_a_read() {
     let mut config = small_config();

@@ -46,6 +46,28 @@ fn is_missing(host: &Host) -> bool {
     })
 }
 
+/// Cluster seed 0xb5069.
+#[test]
+fn older_copy_of_a_directory_goes_offline_after_a_clean_shutdown() {
+    let mut host = Host::new(small_config(), fresh());
+    host.open();
+    host.run();
+    let (mut disk, mut hint, _) = stop(host);
+    let mut copies = Vec::new();
+    for at in 0..13 {
+        copies.push(disk.clone());
+        let mut host = Host::opened(disk, small_config(), hint);
+        host.append(&batch(at)).unwrap();
+        host.run();
+        (disk, hint, _) = stop(host);
+    }
+    assert!(Host::opened(disk, small_config(), hint).log.is_open());
+    for (at, copy) in copies.into_iter().enumerate() {
+        let host = Host::opened(copy, small_config(), hint);
+        assert!(!host.log.is_open() && is_missing(&host), "{at}");
+    }
+}
+
 #[test]
 fn missing_segment_of_a_compacted_log_is_detected_by_reads_and_by_the_cleaner() {
     let (disk, clean_hint, bases) = stop(half_cleaned());
