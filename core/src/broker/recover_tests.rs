@@ -18,6 +18,7 @@ use crate::{
     },
     raft::{EndQuorumEpochRequest, wire},
     recover::{FileChange, Plan, StoppedNode},
+    storage::{FileOp, FilePath, LogDirId},
 };
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -281,6 +282,28 @@ fn old_disk_keeps_a_replica_that_only_the_lost_metadata_assigned_to_it() {
         paths.any(|path| path.starts_with("moved-0.")
             && path.ends_with("-stray/00000000000000000000.log"))
     );
+}
+
+/// Cluster seed 0xb41b1.
+#[test]
+fn directory_without_a_topic_id_is_a_stray_only_if_a_partition_has_its_name() {
+    let mut net = cluster();
+    create_on(&mut net, "moved", 1);
+    net.kill(0);
+    for name in ["moved-0", "moved-1"] {
+        let (disk, dir) = (
+            &mut net.nodes[0].disk,
+            FilePath::root(LogDirId(0)).join(name),
+        );
+        disk.perform(FileOp::CreateDir { dir }).unwrap();
+        disk.files.insert(format!("{name}/0.log"), Vec::new());
+    }
+    start(&mut net, &[0]);
+    net.run(15_000, |_| false);
+    let paths = net.nodes[0].disk.files.keys();
+    let paths: Vec<_> = paths.filter(|it| it.starts_with("moved-")).collect();
+    assert!(paths[0].starts_with("moved-0.") && paths[0].ends_with("-stray/0.log"));
+    assert_eq!(paths[1..], ["moved-1/0.log"]);
 }
 
 #[test]

@@ -6,12 +6,16 @@
 //! until the old folder is durably out of the way and no checkpoint speaks of it any more ([`StaleNames`](super::StaleNames)).
 //!
 //! A name alone proves nothing: `backup-2024` may be the operator's. A directory is renamed only if a checkpoint or its
-//! `partition.metadata` shows that it is a partition's, or when a new partition needs its name.
+//! `partition.metadata` shows that it is a partition's, or if a partition of the cluster has its name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use super::{Env, LogManager, random_id};
 use crate::{
+    controller::image::TopicImage,
     event::Event,
     ids::{TopicPartition, Uuid},
     log::{partition_metadata, set_aside_name},
@@ -181,12 +185,16 @@ impl LogManager {
     }
 
     fn on_probed(&mut self, env: &mut Env<'_>, name: &TopicPartition, topic_id: Option<Uuid>) {
-        // A partition of a live topic under another name is a copy that somebody made.
-        let is_stray = topic_id.is_some_and(|id| {
-            env.cluster().image().topic_by_id(id).is_none_or(|topic| {
-                *topic.name() == name.topic && topic.partition(name.partition).is_some()
-            })
-        });
+        let image = env.cluster().image();
+        let has_name = |topic: &Arc<TopicImage>| {
+            *topic.name() == name.topic && topic.partition(name.partition).is_some()
+        };
+        let is_stray = match topic_id {
+            // A partition of a live topic under another name is a copy that somebody made.
+            Some(id) => image.topic_by_id(id).is_none_or(has_name),
+            // A power loss before the first fsync takes the id of a replica that has since been moved away.
+            None => image.topic(name.topic.as_str()).is_some_and(has_name),
+        };
         if is_stray {
             self.vacate(env, name);
         }
