@@ -253,29 +253,28 @@ fn delayed_requests_of_a_deleted_group_leave_its_successor_alone() {
     let topic = delete::DeleteStateData::default()
         .with_topic_id(member.topic)
         .with_partitions(vec![partition]);
-    let request = DeleteShareGroupStateRequestData::default()
+    let deletion = DeleteShareGroupStateRequestData::default()
         .with_group_id(text("jobs"))
         .with_topics(vec![topic]);
-    assert_eq!(
-        host.ask(0, &request).results[0].partitions[0].error_code,
-        fenced
-    );
-    let partition = initialize::PartitionData {
-        partition: 0,
-        state_epoch: 100,
-        start_offset: 9,
-        _unknown_tagged_fields: fields,
-    };
-    let topic = initialize::InitializeStateData::default()
-        .with_topic_id(member.topic)
-        .with_partitions(vec![partition]);
-    let request = InitializeShareGroupStateRequestData::default()
-        .with_group_id(text("jobs"))
-        .with_topics(vec![topic]);
-    assert_eq!(
-        host.ask(0, &request).results[0].partitions[0].error_code,
-        fenced
-    );
+    // A request without a position changes nothing here, and must not lift the fence.
+    for (start_offset, fields, code) in [(-1, Vec::new(), 0), (9, fields, fenced)] {
+        let partition = initialize::PartitionData {
+            partition: 0,
+            state_epoch: 100,
+            start_offset,
+            _unknown_tagged_fields: fields,
+        };
+        let topic = initialize::InitializeStateData::default()
+            .with_topic_id(member.topic)
+            .with_partitions(vec![partition]);
+        let request = InitializeShareGroupStateRequestData::default()
+            .with_group_id(text("jobs"))
+            .with_topics(vec![topic]);
+        let response = host.ask(0, &request);
+        assert_eq!(response.results[0].partitions[0].error_code, code);
+        let response = host.ask(0, &deletion);
+        assert_eq!(response.results[0].partitions[0].error_code, fenced);
+    }
     assert_eq!(member.fetch(&mut host, None), [(7, 8, 1)]);
 }
 

@@ -102,7 +102,7 @@ impl StateShard {
                 },
                 _,
             ) => Snapshot {
-                position,
+                position: position.or_else(|| stored?.position),
                 ..initialized(stored, state_epoch, start)?
             },
             (op, Some(stored)) => updated(stored, op, self.planted)?,
