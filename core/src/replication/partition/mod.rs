@@ -278,7 +278,7 @@ impl Partition {
             self.unflushed_end = self.log.end();
         }
         self.settings = settings;
-        effects.dirty |= durable || FlushInterval::is_full(&self.log, &self.settings);
+        effects.dirty |= durable || self.awaits_flush();
     }
 
     /// Takes what the controller has committed about the partition's leader and replicas. What is older than what is known,
