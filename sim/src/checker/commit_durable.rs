@@ -18,6 +18,8 @@ use crate::{
 pub(super) struct CommitDurable {
     /// The high watermark looked at last, and whether a copy counted only when flushed.
     looked: BTreeMap<(usize, Place), (i64, bool)>,
+    /// The last high watermark that a follower took while the ISR did not count fsyncs.
+    inherited: BTreeMap<(usize, Place), i64>,
     /// The committed end of the metadata log looked at last.
     metadata: BTreeMap<usize, i64>,
     /// Up to where the metadata log was durable on a majority when it was committed: disks may be replaced since.
@@ -109,6 +111,7 @@ impl Checker for CommitDurable {
 impl CommitDurable {
     fn forget(&mut self, node: usize) {
         self.looked.retain(|(looked, _), _| *looked != node);
+        self.inherited.retain(|(it, _), _| *it != node);
         self.metadata.remove(&node);
     }
 
@@ -173,6 +176,9 @@ impl CommitDurable {
         };
         // A follower takes over a watermark that need not rest on its own copy.
         let follows = ghost.promise(place).copies > 1 && !probe.leads;
+        if follows && !ghost.counts_flushed(place) {
+            self.inherited.insert((node, place), probe.high_watermark);
+        }
         if probe.offline || follows || ghost.is_corrupt_on(node, place) {
             return;
         }
@@ -182,7 +188,8 @@ impl CommitDurable {
             return;
         }
         // The rule may have changed after the move, in the same step; over several copies it is in force with the next leader.
-        let was_durable = looked.is_none_or(|(_, durable)| durable);
+        let was_durable = looked.is_none_or(|(_, durable)| durable)
+            && self.inherited.get(&(node, place)) != Some(&probe.high_watermark);
         let is_alone = ghost.promise(place).copies == 1;
         let durable = probe.durable && was_durable && (is_alone || ghost.counts_flushed(place));
         // The broker hears of a failed fsync only after the page cache has lost the records, and writes on behind the hole.

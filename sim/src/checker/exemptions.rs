@@ -83,7 +83,7 @@ impl Checker for Exemptions {
 }
 
 /// Returns the corrupted files of a node that a broker cannot rebuild.
-fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
+pub(super) fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
     let paths = ghost.health.of(node).corrupted.iter();
     paths.filter(|path| {
         ![".index", ".timeindex", ".snapshot"]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::ids::NodeId;
+use seedlog_core::{controller::image::PartitionImage, ids::NodeId};
 
-use super::{Checker, Phase, Seen, Verdict};
+use super::{Checker, Phase, Seen, Verdict, exemptions::corrupted};
 use crate::{ghost::Ghost, history::Place};
 
 #[derive(Debug, Default)]
@@ -60,6 +60,9 @@ impl Checker for ReplicaMoves {
             for partition in topic.partitions() {
                 if !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
                 {
+                    if is_lost(ghost, topic.name().as_str(), partition) {
+                        return verdict.allow("move of an audit's log whose replicas are corrupt");
+                    }
                     return verdict.fail(
                         "a reassignment completes in a healed cluster",
                         format!("{}: {partition:?}", topic.name()),
@@ -95,4 +98,19 @@ impl Checker for ReplicaMoves {
             );
         }
     }
+}
+
+/// Whether faults have left the partition of an audit, which has no place, leaderless and beyond the fault budget.
+fn is_lost(model: &Ghost, topic: &str, partition: &PartitionImage) -> bool {
+    let directory = format!("{topic}-0/");
+    let is_destroyed = |node: usize| {
+        model.health.of(node).was_wiped
+            || corrupted(model, node).any(|path| path.starts_with(&directory))
+    };
+    let mut old = partition.replicas.clone();
+    old.retain(|id| !partition.adding_replicas.contains(id));
+    let destroyed = old
+        .iter()
+        .filter(|id| model.node(**id).is_some_and(is_destroyed));
+    topic.starts_with("audit-") && partition.isr.is_empty() && destroyed.count() >= old.len().min(2)
 }

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use seedlog_core::{
-    controller::records::{PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1},
+    controller::records::{
+        ConfigV1, PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1,
+    },
     event::{Event, OfflineReason},
     ids::{Epoch, NodeId, Uuid},
     storage::{FaultKind, FileOp, FilePath, LogDirId, StorageFault},
@@ -19,12 +21,14 @@ use super::{
     leader_completeness::LeaderCompleteness,
     lost_write::LostWrite,
     recovery_oracle::RecoveryOracle,
+    replica_moves::ReplicaMoves,
 };
 use crate::{
-    disk::{DamageDone, Disk},
+    disk::{DamageDone, Disk, Survival},
     ghost::{Promise, safe_ends},
     history::{Acks, Note, Place},
     node::{PartitionProbe, Probe},
+    random::Streams,
     time::SimTime,
 };
 
@@ -304,6 +308,93 @@ fn even_an_unclean_election_must_not_pass_over_a_longer_live_log() {
             bench.rejects("without offset 5, which broker 2 has"),
             !are_others_fenced
         );
+    }
+}
+
+/// Cluster seed 0xb5003.
+#[test]
+fn restore_to_below_the_log_start_loses_the_offsets_in_between() {
+    let mut bench = acknowledged(LeaderCompleteness::default(), policy(false, 1), &[1]);
+    bench.disk = Disk::new(1);
+    log(&mut bench.disk, &[(7, 10)]);
+    let before = &bench.view();
+    bench.disk = Disk::new(1);
+    log(&mut bench.disk, &[(0, 5)]);
+    bench.node(NodeChange::Restored { before });
+    assert_eq!(bench.ghost().gap(0, Place(0)), Some(5));
+}
+
+/// Cluster seed 0xb4139.
+#[test]
+fn new_leader_need_not_have_fsynced_what_was_committed_before_the_policy_changed() {
+    for (inherited, is_ok) in [(10, true), (5, false)] {
+        let mut bench = Bench::of(CommitDurable::default(), REPLICATED);
+        bench.name();
+        let mut records = election(false);
+        let config = Record::from(ConfigV1 {
+            resource_type: 2,
+            resource_name: "t".to_owned(),
+            name: "flush.messages".to_owned(),
+            value: Some("1".to_owned()),
+        });
+        records.push(config.encode().unwrap().into());
+        let mut end = 0;
+        for node in [1, 0] {
+            bench.on(node);
+            end = metadata_records(&mut bench.disk, &records);
+            let mut stream = Streams::new(1).stream("loss");
+            bench.disk.lose_power(Survival::Everything, &mut stream);
+            bench.quorum_of((1, 1), end, 0);
+        }
+        bench.quorum_of((1, 1), end, end);
+        log(&mut bench.disk, &[(0, 5), (5, 10)]);
+        let leader = PartitionProbe {
+            topic_id: OLD_ID,
+            leader_epoch: Epoch(1),
+            ..replica(0, ALL, 10)
+        };
+        bench.probe(PartitionProbe {
+            leads: false,
+            leader_epoch: Epoch(0),
+            high_watermark: inherited,
+            ..leader.clone()
+        });
+        bench.pass_millis(1);
+        bench.probe(leader);
+        assert_eq!(bench.is_ok(), is_ok, "{:?}", bench.findings());
+        assert_eq!(bench.rejects("only records below 0 are"), !is_ok);
+    }
+}
+
+/// Cluster seed 0xb4113.
+#[test]
+fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
+    for corrupt in [&[0][..], &[0, 1], &[0, 2]] {
+        let mut bench = Bench::of(ReplicaMoves::default(), REPLICATED);
+        let mut records = election(false);
+        let topic = Record::from(TopicV1 {
+            name: "audit-1".to_owned(),
+            topic_id: OLD_ID,
+        });
+        records[ALL.len()] = topic.encode().unwrap().into();
+        let stalled = Record::from(PartitionChangeV1 {
+            isr: Some(Vec::new()),
+            leader: Some(NodeId(-1)),
+            adding_replicas: Some(vec![NodeId(3)]),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(stalled.encode().unwrap().into());
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
+        for node in corrupt {
+            bench.on(*node);
+            bench.node(NodeChange::Damaged(&DamageDone {
+                path: "audit-1-0/0.log".to_owned(),
+                at: 0,
+            }));
+        }
+        bench.judge();
+        assert_eq!(bench.rejects("audit-1"), corrupt != [0, 1]);
     }
 }
 

@@ -41,7 +41,10 @@ impl Ghost {
             }
             NodeChange::Restored { before } => {
                 for (place, from) in self.lose(at, node, before, disk, false) {
+                    // The copy may end below what retention had left.
+                    let end = safe_ends(disk, &self.places.folder(place)).written;
                     let known = &mut self.known[place.0];
+                    let from = if end > 0 { from.min(end) } else { from };
                     known.lose(at, node, (from, known.end()), true);
                 }
             }

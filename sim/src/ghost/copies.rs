@@ -148,13 +148,13 @@ impl Copies {
         let has_moved = copy.looked != (probe.written, probe.flushed);
         copy.see(probe);
         if is_cut || has_moved {
-            let folder = places::folder(&probe.partition);
+            let dir = places::folder(&probe.partition);
             let copy_end = if is_cut { probe.end } else { copy.holds };
-            copy.safe = safe_ends(disk, &folder);
+            copy.safe = safe_ends(disk, &dir);
             copy.looked = (probe.written, probe.flushed);
             copy.holds = copy.holds.min(copy_end);
-            self.batches
-                .see(node, disk, &folder, probe.written, is_corrupt);
+            let readable = probe.written.max(probe.high_watermark.min(probe.end));
+            self.batches.see(node, disk, &dir, readable, is_corrupt);
         }
         let leads_now = probe.leads
             && self.newest() == Some(probe.leader_epoch)

@@ -19,6 +19,7 @@ pub(super) struct Session<T> {
     link: Option<ClientLink>,
     open: bool,
     connected: Instant,
+    last_response: Instant,
     /// When to give up dialling, or to dial again.
     turn: Instant,
     next_link: u32,
@@ -57,6 +58,7 @@ impl<T: std::fmt::Debug> Session<T> {
             link: None,
             open: false,
             connected: Instant::ORIGIN,
+            last_response: Instant::ORIGIN,
             turn: Instant::ORIGIN,
             next_link: links_of(node),
             next_correlation: 0,
@@ -205,6 +207,7 @@ impl<T: std::fmt::Debug> Session<T> {
             self.note(Note::Garbled { what });
             return self.lose(now, stream);
         }
+        self.last_response = now.instant;
         let request = self.in_flight.pop_front();
         request
             .map(|request| News::Answer(request.purpose, bytes))
@@ -230,6 +233,10 @@ impl<T: std::fmt::Debug> Session<T> {
         let Some(overdue) = overdue else {
             return Vec::new();
         };
+        // A broker may handle a connection's requests one at a time, so a request that was queued has not had its time.
+        if self.last_response > overdue.asked.plus_millis(QUEUE_SLACK_MS) {
+            return self.lose(now, stream);
+        }
         let what = format!("no answer to {:?}", overdue.purpose);
         let asked = overdue.asked.as_nanos();
         let connected = self.connected.as_nanos();
@@ -245,3 +252,38 @@ impl<T: std::fmt::Debug> Session<T> {
 }
 
 const DIAL_LIMIT_MS: u64 = 3_000;
+/// The time behind earlier requests that a request's limit allows for.
+const QUEUE_SLACK_MS: u64 = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use seedlog_core::time::Timestamp;
+
+    use super::*;
+    use crate::random::Streams;
+
+    /// Cluster seed 0xb4116.
+    #[test]
+    fn request_is_overdue_unless_it_spent_its_limit_behind_another() {
+        let at = |millis| Now {
+            instant: Instant::ORIGIN.plus_millis(millis),
+            wall: Timestamp::from_millis(0),
+        };
+        for (responded_ms, is_overdue) in [(1_000, true), (3_000, false)] {
+            let stream = &mut Streams::new(1).stream("session");
+            let mut session = Session::new(0);
+            session.begin(at(0));
+            let link = session.link().unwrap();
+            session.handle(at(0), ClientInput::Opened(link), stream);
+            for purpose in ["first", "second"] {
+                session.send(at(0), 5_000, Some(purpose), |_| Bytes::new());
+            }
+            let response = ClientInput::Frame(link, Bytes::from_static(&[0, 0, 0, 1]));
+            session.handle(at(responded_ms), response, stream);
+            let news = session.handle(at(5_000), ClientInput::Timeout, stream);
+            assert!(matches!(news[..], [News::Lost("second")]));
+            let is_note = |out: &_| matches!(out, ClientOutput::Note(Note::Overdue { .. }));
+            assert_eq!(session.out.iter().any(is_note), is_overdue);
+        }
+    }
+}

@@ -67,7 +67,12 @@ async fn checked_reassignment(broker: &Connection, target: &Target, replicas: Ve
             )
             .await?;
         succeeded(listed.error_code)?;
-        for ongoing in listed.topics.iter().flat_map(|topic| &topic.partitions) {
+        // The move of another audit's topic may have stalled for good.
+        let topic = listed
+            .topics
+            .iter()
+            .find(|it| it.name == text(&target.topic));
+        for ongoing in topic.iter().flat_map(|topic| &topic.partitions) {
             let staying = ongoing
                 .replicas
                 .iter()
@@ -78,7 +83,7 @@ async fn checked_reassignment(broker: &Connection, target: &Target, replicas: Ve
                 ongoing,
             )?;
         }
-        Ok(listed.topics.is_empty())
+        Ok(topic.is_none())
     })
     .await?;
     rejected(

@@ -7,6 +7,8 @@ mod coordinators;
 mod model;
 mod reader;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use seedlog_core::{
     batch::{BatchBuilder, Compression, NewRecord},
@@ -42,6 +44,8 @@ struct Writer<'a> {
     records: i64,
     last_key: u8,
     written_once: Vec<u8>,
+    /// The number of records that each replica showed last.
+    visible: BTreeMap<i32, usize>,
 }
 
 pub(super) async fn run(auditor: &mut Auditor) -> Step {
@@ -61,6 +65,7 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         records: 0,
         last_key: REUSED_KEYS,
         written_once: Vec::new(),
+        visible: BTreeMap::new(),
     };
     if uses_coordinators {
         writer.create(OFFSETS_TOPIC).await?;
@@ -85,10 +90,15 @@ pub(super) async fn run(auditor: &mut Auditor) -> Step {
         tolerate(writer.compare().await)?;
     }
     require(writer.model.end() > 0, "no write was acknowledged")?;
-    for _ in 0..30 {
+    let (mut polls, mut fewest) = (0, usize::MAX);
+    while polls < 30 {
         if tolerate(writer.compare().await)? == Some(true) {
             return Ok(());
         }
+        // A cleaner with a small offset map needs many passes, between those of other logs: only a standstill counts.
+        let visible = writer.visible.values().sum();
+        let has_shrunk = must_complete && visible < fewest;
+        (polls, fewest) = (if has_shrunk { 0 } else { polls + 1 }, fewest.min(visible));
         writer.auditor.io.sleep(500).await;
     }
     require(false, "an idle log was not fully compacted")
@@ -251,7 +261,9 @@ impl Writer<'_> {
         if matches!(snapshot, Err(Stop::Wrong(..))) {
             self.auditor.basis = Basis::CompactedReplica;
         }
-        self.model.judge(&snapshot?)
+        let snapshot = snapshot?;
+        self.visible.insert(id, snapshot.visible.len());
+        self.model.judge(&snapshot)
     }
 
     async fn snapshot(&mut self, id: i32) -> Step<Snapshot> {
