@@ -227,6 +227,12 @@ impl Log {
         }
     }
 
+    /// Retries a checkpoint that failed on a full disk, for an owner that never calls [`Log::write_indexes`].
+    pub(crate) fn retry_epoch_checkpoint(&mut self, cx: &mut LogContext<'_>) {
+        let mut w = self.writer(cx);
+        w.epochs.maybe_write(&mut w.env, w.durability.end());
+    }
+
     /// Returns whether every epoch is durable in the checkpoint file.
     #[must_use]
     pub fn epochs_recorded(&self) -> bool {

@@ -196,9 +196,9 @@ impl MetadataLog {
             head: *batch.head(),
             body: batch.body().clone(),
         };
-        self.log
-            .append(&mut context(cx, &mut self.events), batch, epoch)
-            .map(|_| ())
+        let mut cx = context(cx, &mut self.events);
+        self.log.retry_epoch_checkpoint(&mut cx);
+        self.log.append(&mut cx, batch, epoch).map(|_| ())
     }
 
     /// Appends a batch that a leader has assigned, as it is.
@@ -207,9 +207,9 @@ impl MetadataLog {
         cx: &mut RaftContext<'_>,
         batch: AppendBatch,
     ) -> Result<(), AppendError> {
-        self.log
-            .append_as_is(&mut context(cx, &mut self.events), batch)
-            .map(|_| ())
+        let mut cx = context(cx, &mut self.events);
+        self.log.retry_epoch_checkpoint(&mut cx);
+        self.log.append_as_is(&mut cx, batch).map(|_| ())
     }
 
     /// Keeps the synced mark from being written until [`MetadataLog::release_mark`].
@@ -223,9 +223,9 @@ impl MetadataLog {
         self.advance_mark(cx);
     }
 
-    /// Starts to lower the synced mark; [`Progress::Lowered`] follows.
+    /// Starts to lower the synced mark; [`Progress::Lowered`] follows. Records below `to` may still await their fsync or epoch.
     pub(super) fn lower_mark(&mut self, cx: &mut RaftContext<'_>, to: Offset) {
-        self.mark.lower(cx.storage, to);
+        self.mark.lower(cx.storage, to.min(self.recovery_point()));
     }
 
     /// Removes every batch that reaches `end` or beyond; the mark must be lowered. [`Progress::Truncated`] follows.

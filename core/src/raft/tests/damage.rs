@@ -1,9 +1,9 @@
 //! Bytes changed behind the replica's back: it repairs, goes on or refuses by name, and never says anything else than what was
 //! committed.
 
-use crate::raft::RaftConfig;
+use crate::{raft::RaftConfig, storage::FaultKind};
 
-use super::host::{FOLDER, World, config};
+use super::host::{FOLDER, Host, World, config};
 
 /// A folder with a snapshot, some segments and records behind it, left by a process that was killed.
 fn lived_in() -> World {
@@ -93,6 +93,47 @@ fn mark_is_durable_a_second_after_the_last_append() {
     });
     let message = world.start_refused(small());
     assert!(message.contains("fsynced data is corrupt"), "{message}");
+}
+
+/// Returns each leader whose start survives one operation that finds the disk full.
+fn leaders_after_a_full_disk() -> Vec<(World, Host)> {
+    let mut before = World::new(24);
+    let host = before.start_well(config());
+    host.end(&mut before);
+    before.disk.kill();
+    let operations = before.clone().start_well(config()).performed;
+    let start = |at: usize| {
+        let mut world = before.clone();
+        let mut host = world.start(config());
+        host.fail_at = Some((at, FaultKind::NoSpace));
+        host.settle(&mut world);
+        (host.fatal.is_none() && host.raft.is_leader()).then_some((world, host))
+    };
+    let leaders: Vec<_> = (1..=operations).filter_map(start).collect();
+    let lags = |host: &Host| host.raft.recovery_point() < host.raft.log.end();
+    assert!(leaders.iter().any(|(_, host)| lags(host)));
+    leaders
+}
+
+/// Cluster seed 0xb6155.
+#[test]
+fn truncation_does_not_raise_the_mark_above_an_unrecorded_epoch() {
+    for (mut world, mut host) in leaders_after_a_full_disk() {
+        host.lower_mark(&mut world);
+        host.settle(&mut world);
+        host.end(&mut world);
+        world.disk.kill();
+        world.start_well(config());
+    }
+}
+
+#[test]
+fn next_append_retries_an_epoch_checkpoint() {
+    for (mut world, mut host) in leaders_after_a_full_disk() {
+        host.append(&mut world, &["next"]).expect("a leader");
+        host.settle(&mut world);
+        assert_eq!(host.raft.recovery_point(), host.raft.log.end());
+    }
 }
 
 #[test]

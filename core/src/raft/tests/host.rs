@@ -240,6 +240,11 @@ impl Host {
         self.call(world, |raft, cx| raft.write_snapshot(cx, at, state));
     }
 
+    /// Takes the first step of a truncation that keeps every record.
+    pub(super) fn lower_mark(&mut self, world: &mut World) {
+        self.call(world, |raft, cx| raft.log.lower_mark(cx, raft.log.end()));
+    }
+
     pub(super) fn close(&mut self, world: &mut World) {
         self.call(world, |raft, cx| raft.close(cx));
         self.settle(world);
