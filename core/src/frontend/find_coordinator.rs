@@ -244,11 +244,12 @@ impl Lookup {
     fn respond(self, frontend: &mut Frontend, services: &mut Services<'_>) {
         let listener = frontend.listeners.get(usize::from(self.listener));
         let listener = listener.map_or("", |listener| &listener.name);
-        // Kafka's success message is never null.
-        let message = if self.call.version >= BATCHED_SINCE {
-            ""
-        } else {
-            "NONE"
+        // Kafka's message is never null, and is empty in a batch.
+        let is_batched = self.call.version >= BATCHED_SINCE;
+        let message = if is_batched { "" } else { "NONE" };
+        let failure = |key, error| Coordinator {
+            error_message: is_batched.then(KafkaString::default),
+            ..failure(key, error)
         };
         let coordinators = self.keys.into_iter().map(|key| {
             if self.topic == SHARE_STATE_TOPIC && !ShareKey::is_coordinator_key(key.as_str()) {

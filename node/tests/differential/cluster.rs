@@ -102,7 +102,7 @@ impl Cluster {
         cluster
     }
 
-    /// Starts one broker, and a controller that has none of its settings.
+    /// Starts one broker, and a controller that has none of its settings but the bound that it checks group configs against.
     pub(crate) fn with_separate_controller(name: &str, software: &Software, work: &Path) -> Self {
         let mut cluster = Self::set_up(name, software, work, 1, "");
         let Node {
@@ -119,7 +119,8 @@ impl Cluster {
             "{quorum}process.roles=broker\nlisteners=PLAINTEXT://{clients}"
         ));
         let settings = format!(
-            "{quorum}process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://{controllers}\nlog.flush.interval.messages=1"
+            "{quorum}process.roles=controller\nnode.id=9\nlisteners=CONTROLLER://{controllers}\nlog.flush.interval.messages=1\n\
+            group.share.min.record.lock.duration.ms=1000"
         );
         let site = Site::with(&work.join("controller"), *controllers, &settings);
         cluster._separate_controller = Some(match software {

@@ -186,7 +186,8 @@ fn by_id(cases: &mut Cases<'_>) {
             "Metadata",
             12,
             json!({ "topics": [{ "topicId": id, "name": null }], "allowAutoTopicCreation": false }),
-            |answer| answer["topics"][0]["errorCode"] != 0,
+            // During the deletion, Kafka may resolve the id and then miss the name.
+            |answer| answer["topics"][0]["name"].is_null(),
         );
     });
 }

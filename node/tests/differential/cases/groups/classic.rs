@@ -11,7 +11,11 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     cases.every_version(JOIN, "first_member_leads", |run, version| {
         let group = Group::new(run);
         let member = member_id(&run.send(JOIN, version, group.join("")));
-        group.describe(run);
+        // Kafka responds before it has committed the new group.
+        let body = json!({ "groups": [group.id] });
+        run.send_until("DescribeGroups", 5, body, |response| {
+            response["groups"][0]["groupState"] != "Dead"
+        });
         run.send(JOIN, version, group.join(&member));
         group.describe(run);
     });
