@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use seedlog_core::ids::NodeId;
+
 use super::{Checker, Seen, Verdict};
 use crate::{ghost::Ghost, history::Place, time::SimTime};
 
@@ -20,49 +22,57 @@ impl Checker for Availability {
         "Availability"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let now = verdict.at();
-        if !matches!(seen, Seen::Probe { .. }) || now < self.next_sample || ghost.is_beyond_any() {
+        if !matches!(seen, Seen::Probe { .. }) || now < self.next_sample || model.is_beyond_any() {
             return;
         }
         self.next_sample = now.plus_millis(SAMPLE_MS);
-        let live = || (0..ghost.nodes()).filter(|node| !ghost.is_left_behind(*node));
+        let live = || (0..model.nodes()).filter(|node| !model.is_left_behind(*node));
         let healthy_since = live()
-            .map(|node| ghost.health.of(node).healthy_since())
+            .map(|node| model.health.of(node).healthy_since())
             .max()
             .unwrap_or(SimTime::NEVER);
-        let bound_ms = ghost
+        let bound_ms = model
             .health
             .of(0)
             .millis("broker.session.timeout.ms", 9_000)
             + FAILOVER_MS;
-        for place in ghost
+        for place in model
             .places()
             .all()
-            .filter(|place| ghost.promise(*place).copies > 1)
+            .filter(|place| model.promise(*place).copies > 1)
         {
-            let replicas = ghost.copies(place);
-            let is_led =
-                live().any(|node| replicas.get(&node).is_some_and(|replica| replica.leads));
+            let replicas = model.copies(place);
+            let elected = model.committed_state(place).map(|state| state.leader);
+            let is_led = live().any(|node| leads(model, node, place, elected));
             // A topic whose creation was rejected has no replicas.
-            if is_led || replicas.is_empty() || !ghost.must_have_leader(place) {
+            if is_led || replicas.is_empty() || !model.must_have_leader(place) {
                 self.leaderless_since.remove(&place);
                 continue;
             }
             let since = healthy_since.max(*self.leaderless_since.entry(place).or_insert(now));
             if since.plus_millis(bound_ms) < now {
                 let ends: Vec<_> = live()
-                    .filter_map(|node| Some((node + 1, ghost.log_end(node, place)?)))
+                    .filter_map(|node| Some((node + 1, model.log_end(node, place)?)))
                     .collect();
                 return verdict.fail(
                     "a partition with enough intact live replicas gets a leader",
                     format!(
                         "{} has none since {since}; it is committed up to {}, and (live broker, log end) is {ends:?}",
-                        ghost.places().partition(place),
-                        ghost.committed_end(place)
+                        model.places().partition(place),
+                        model.committed_end(place)
                     ),
                 );
             }
         }
     }
+}
+
+/// A log opens on first use, so an elected leader may not show it yet. ProduceAnswered checks that it then serves.
+fn leads(model: &Ghost, node: usize, place: Place, elected: Option<NodeId>) -> bool {
+    let is_elected = elected.and_then(|id| model.node(id)) == Some(node);
+    let is_usable = model.health.of(node).is_ready() && !model.is_offline_on(node, place);
+    let replica = model.copies(place).get(&node);
+    replica.is_some_and(|replica| replica.leads || (!replica.runs && is_elected && is_usable))
 }

@@ -18,25 +18,25 @@ impl Checker for ReplicaMoves {
         "ReplicaMoves"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, disk, .. } = *seen else {
             return;
         };
-        if let Some((guarantee, seen)) = &ghost.replica_sets.violation {
+        if let Some((guarantee, seen)) = &model.replica_sets.violation {
             verdict.fail(*guarantee, seen);
         }
-        if ghost.phase().0 == Phase::Drain {
-            let places = ghost.places();
+        if model.phase().0 == Phase::Drain {
+            let places = model.places();
             let is_on_disk = |place: &Place| {
                 !places.is_gone(*place) && !disk.segments(&places.folder(*place)).is_empty()
             };
             self.undeleted
-                .insert(node, ghost.replica_sets.removed_from(node).find(is_on_disk));
+                .insert(node, model.replica_sets.removed_from(node).find(is_on_disk));
         }
     }
 
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        if !ghost.is_whole() {
+    fn judge(&mut self, model: &Ghost, verdict: &mut Verdict<'_>) {
+        if !model.is_whole() {
             return;
         }
         if let Some((node, place)) = self
@@ -49,19 +49,22 @@ impl Checker for ReplicaMoves {
                 format!(
                     "broker {} has {}",
                     node + 1,
-                    ghost.places().partition(place)
+                    model.places().partition(place)
                 ),
             );
         }
-        let (image, sets) = (ghost.committed_image(), &ghost.replica_sets);
+        let (image, sets) = (model.committed_image(), &model.replica_sets);
         let mut counts: BTreeMap<NodeId, usize> =
             image.brokers().keys().map(|id| (*id, 0)).collect();
         for topic in image.topics() {
             for partition in topic.partitions() {
                 if !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
                 {
-                    if is_lost(ghost, topic.name().as_str(), partition) {
+                    if is_lost(model, topic.name().as_str(), partition) {
                         return verdict.allow("move of an audit's log whose replicas are corrupt");
+                    }
+                    if awaits_operator(model, partition) {
+                        return verdict.allow("move to a replica that keeps lost records");
                     }
                     return verdict.fail(
                         "a reassignment completes in a healed cluster",
@@ -79,7 +82,7 @@ impl Checker for ReplicaMoves {
                 format!("broker {id} has some"),
             );
         }
-        let is_automatic = !ghost
+        let is_automatic = !model
             .health
             .of(0)
             .properties
@@ -98,6 +101,16 @@ impl Checker for ReplicaMoves {
             );
         }
     }
+}
+
+/// Whether an added replica has committed records that its leader lost beyond the fault budget. An operator must choose a history.
+fn awaits_operator(model: &Ghost, partition: &PartitionImage) -> bool {
+    let is_same = |state: &PartitionImage| std::ptr::eq(state, partition);
+    let mut places = model.places().all();
+    let place = places.find(|place| model.committed_state(*place).is_some_and(is_same));
+    let added = partition.adding_replicas.iter();
+    let mut added = added.filter_map(|id| model.node(*id));
+    place.is_some_and(|place| added.any(|node| model.is_stranded(node, place)))
 }
 
 /// Whether faults have left the partition of an audit, which has no place, leaderless and beyond the fault budget.

@@ -398,10 +398,60 @@ fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
     }
 }
 
+/// Cluster seed 0xb60eb.
+#[test]
+fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
+    for has_left_log in [false, true] {
+        let mut bench = acknowledged(ReplicaMoves::default(), policy(false, 2), &[1, 2]);
+        bench.name();
+        for node in [0, 1].into_iter().filter(|_| has_left_log) {
+            lose_tail(&mut bench, node, Cause::Power);
+            bench.probe(replica(node, &[1, 2], 5));
+        }
+        let mut records = election(false);
+        let stalled = Record::from(PartitionChangeV1 {
+            adding_replicas: Some(vec![NodeId(3)]),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(stalled.encode().unwrap().into());
+        bench.on(0);
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
+        bench.judge();
+        assert_eq!(bench.rejects("adding_replicas"), !has_left_log);
+    }
+}
+
 /// All nodes crash, and those in `lost` never return. Returns whether the others must elect a leader.
 fn is_leader_due(promise: Promise, isr: &[i32], lost: &[usize], has_diverged: bool) -> bool {
     let bench = acknowledged(Availability::default(), promise, isr);
     is_leader_due_after(bench, isr, lost, has_diverged)
+}
+
+/// Cluster seed 0xb60a9.
+#[test]
+fn elected_leader_need_not_open_a_log_that_nobody_uses() {
+    for is_open in [false, true] {
+        let mut bench = acknowledged(Availability::default(), REPLICATED, ALL);
+        bench.name();
+        let end = metadata_records(&mut bench.disk, &election(false));
+        bench.quorum_of((1, 1), end, end);
+        for change in [NodeChange::Stopped, NodeChange::Started, NodeChange::Ready] {
+            bench.node(change);
+        }
+        if is_open {
+            bench.probe(PartitionProbe {
+                topic_id: OLD_ID,
+                leads: false,
+                ..replica(0, ALL, 10)
+            });
+        }
+        for millis in [1_000, 30_000] {
+            bench.pass_millis(millis);
+            bench.quorum_of((1, 1), end, end);
+        }
+        assert_eq!(bench.rejects("t-0 has none since"), is_open);
+    }
 }
 
 /// Cluster seed 0xb11da.
