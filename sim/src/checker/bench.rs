@@ -40,7 +40,12 @@ impl<C: Checker> Bench<C> {
     }
 
     pub(super) fn of(checker: C, promise: Promise) -> Self {
-        let nodes = (1..).map(NodeId).take(promise.copies).collect();
+        Self::among(checker, promise, promise.copies)
+    }
+
+    /// A cluster may have more brokers than the partition has replicas.
+    pub(super) fn among(checker: C, promise: Promise, brokers: usize) -> Self {
+        let nodes = (1..).map(NodeId).take(brokers).collect();
         let places = Places::new(vec![partition()]);
         Self {
             checker,

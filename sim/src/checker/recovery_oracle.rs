@@ -37,9 +37,9 @@ impl Checker for RecoveryOracle {
         "RecoveryOracle"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
-            Seen::Node { node, change, disk } => self.node(ghost, *node, change, disk),
+            Seen::Node { node, change, disk } => self.node(model, *node, change, disk),
             Seen::Event {
                 node,
                 event:
@@ -50,7 +50,7 @@ impl Checker for RecoveryOracle {
                         ..
                     },
             } => {
-                if let Some(place) = ghost.places().place(partition) {
+                if let Some(place) = model.places().place(partition) {
                     self.opened.push((*node, place, *start, *end));
                 }
             }
@@ -60,21 +60,21 @@ impl Checker for RecoveryOracle {
                 event: Event::ReplicaSetAside { partition, .. },
             } => {
                 if let Some((left, place)) =
-                    self.left.get_mut(node).zip(ghost.places().place(partition))
+                    self.left.get_mut(node).zip(model.places().place(partition))
                 {
                     left.logs.remove(&place);
                 }
             }
             Seen::Probe { node, disk, .. } => {
                 if let Some(left) = self.left.get_mut(node) {
-                    for place in ghost.replica_sets.removed_from(*node) {
+                    for place in model.replica_sets.removed_from(*node) {
                         left.logs.remove(&place);
                     }
                 }
                 let opened = std::mem::take(&mut self.opened);
                 for (opener, place, start, end) in opened {
-                    if opener == *node && !ghost.is_beyond(opener) {
-                        self.compare(ghost, opener, (place, start, end), disk, verdict);
+                    if opener == *node && !model.is_beyond(opener) {
+                        self.compare(model, opener, (place, start, end), disk, verdict);
                     }
                 }
             }
@@ -84,7 +84,7 @@ impl Checker for RecoveryOracle {
 }
 
 impl RecoveryOracle {
-    fn node(&mut self, ghost: &Ghost, node: usize, change: &NodeChange<'_>, disk: &Disk) {
+    fn node(&mut self, model: &Ghost, node: usize, change: &NodeChange<'_>, disk: &Disk) {
         match change {
             NodeChange::LostPower { before, .. } => {
                 let left = Left {
@@ -99,13 +99,13 @@ impl RecoveryOracle {
             | NodeChange::GaveUp(_)
             | NodeChange::Panicked(_) => {
                 let left = Left {
-                    logs: ghost::view(ghost.places(), disk),
+                    logs: ghost::view(model.places(), disk),
                     by_power: false,
                 };
                 self.left.insert(node, left);
             }
             NodeChange::Restored { .. } => {
-                let logs = ghost::view(ghost.places(), disk);
+                let logs = ghost::view(model.places(), disk);
                 self.left.insert(
                     node,
                     Left {
@@ -118,8 +118,8 @@ impl RecoveryOracle {
                 self.left.remove(&node);
             }
             NodeChange::Damaged(_) => {
-                let all = ghost.places().all();
-                let corrupt = all.filter(|place| ghost.is_corrupt_on(node, *place));
+                let all = model.places().all();
+                let corrupt = all.filter(|place| model.is_corrupt_on(node, *place));
                 self.corrupted.extend(corrupt.map(|place| (node, place)));
             }
             NodeChange::Started
@@ -134,13 +134,13 @@ impl RecoveryOracle {
 
     fn compare(
         &mut self,
-        ghost: &Ghost,
+        model: &Ghost,
         node: usize,
         (place, start, end): (Place, i64, i64),
         disk: &Disk,
         verdict: &mut Verdict<'_>,
     ) {
-        let is_corrupt = self.corrupted.remove(&(node, place)) || ghost.is_corrupt_on(node, place);
+        let is_corrupt = self.corrupted.remove(&(node, place)) || model.is_corrupt_on(node, place);
         let Some(Left { logs, by_power }) = self.left.get_mut(&node) else {
             return;
         };
@@ -149,24 +149,25 @@ impl RecoveryOracle {
         let Some(left) = &logs.remove(&place) else {
             return;
         };
-        let name = ghost.places().partition(place);
+        let name = model.places().partition(place);
         // Past bytes that went bad, what was never synced is beyond every promise.
         let only_synced = by_power || is_corrupt;
-        let kept = kept(left, ghost.start(place), only_synced);
-        let now = ghost::view(ghost.places(), disk)
+        let kept = kept(left, model.start(place), only_synced);
+        let now = ghost::view(model.places(), disk)
             .remove(&place)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|mark| mark.digest).collect();
         // A follower may have crashed while it dropped records that retention had deleted on its leader.
-        let deleted = start.max(ghost.start(place));
+        let deleted = start.max(model.start(place));
         for mark in kept.iter().filter(|mark| mark.last >= deleted) {
             let cut = mark.last >= end;
+            // If a fault undid a truncation, the log may end inside the range of the batch that it lost.
             if cut
-                && ghost
+                && model
                     .opened_past(node, place)
-                    .is_some_and(|from| mark.base >= from)
+                    .is_some_and(|from| mark.last >= from)
             {
-                verdict.allow(past_mark(ghost, place));
+                verdict.allow(past_mark(model, place));
                 return;
             }
             if cut || (!there.contains(&mark.digest) && !is_corrupt) {
@@ -188,9 +189,9 @@ impl RecoveryOracle {
             }
         }
         let first = left.first().map_or(start, |mark| mark.base);
-        if start > first.max(ghost.start(place)) {
+        if start > first.max(model.start(place)) {
             let mut trimmed = left.iter().filter(|mark| mark.last < start);
-            if trimmed.any(|mark| mark.durable.is_some() && mark.base >= ghost.start(place)) {
+            if trimmed.any(|mark| mark.durable.is_some() && mark.base >= model.start(place)) {
                 verdict.unknown(
                     "a log starts where retention or DeleteRecords left it",
                     format!("node {node} {name} starts at {start}"),
@@ -204,7 +205,7 @@ impl RecoveryOracle {
         // What was cut off and not synced may be there again.
         let now: Vec<BatchMark> = now
             .into_iter()
-            .filter(|mark| !ghost.was_written(place, mark.digest))
+            .filter(|mark| !model.was_written(place, mark.digest))
             .collect();
         invented(left, &now, (start, end), |mark| {
             verdict.fail(
@@ -326,6 +327,29 @@ mod tests {
         bench.event(opened(0, 10));
         bench.probe(sound());
         assert!(bench.is_ok());
+    }
+
+    /// Cluster seed 0xb703d.
+    #[test]
+    fn only_a_disk_fault_may_bring_a_truncated_batch_back_in_place_of_a_synced_one() {
+        for is_fault in [false, true] {
+            let mut bench = written();
+            let before = bench.view();
+            bench.disk = Disk::new(1);
+            log(&mut bench.disk, &[(0, 5), (5, 6)]);
+            bench.lose_power(&before);
+            if is_fault {
+                let path = format!("{}/00000000000000000000.log", partition());
+                bench.node(NodeChange::Damaged(&crate::disk::DamageDone {
+                    path,
+                    at: 0,
+                }));
+            }
+            bench.node(NodeChange::Started);
+            bench.event(opened(0, 6));
+            bench.probe(sound());
+            assert_eq!(bench.rejects("5..=9 were synced and are cut"), !is_fault);
+        }
     }
 
     #[test]

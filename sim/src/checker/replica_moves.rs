@@ -5,12 +5,19 @@ use std::collections::BTreeMap;
 use seedlog_core::{controller::image::PartitionImage, ids::NodeId};
 
 use super::{Checker, Phase, Seen, Verdict, exemptions::corrupted};
-use crate::{ghost::Ghost, history::Place};
+use crate::{
+    disk::{BatchMark, Disk, segments::marks_from},
+    ghost::Ghost,
+    history::Place,
+    node::Probe,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct ReplicaMoves {
     /// By node, a removed replica whose segments were still in place at the last look.
     undeleted: BTreeMap<usize, Option<Place>>,
+    /// For partitions that still move in the drain phase, each replica's batches below its high watermark.
+    committed: BTreeMap<(usize, Place), Vec<BatchMark>>,
 }
 
 impl Checker for ReplicaMoves {
@@ -19,13 +26,14 @@ impl Checker for ReplicaMoves {
     }
 
     fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
-        let Seen::Probe { node, disk, .. } = *seen else {
+        let Seen::Probe { node, probe, disk } = *seen else {
             return;
         };
         if let Some((guarantee, seen)) = &model.replica_sets.violation {
             verdict.fail(*guarantee, seen);
         }
         if model.phase().0 == Phase::Drain {
+            self.see_moving(model, node, probe, disk);
             let places = model.places();
             let is_on_disk = |place: &Place| {
                 !places.is_gone(*place) && !disk.segments(&places.folder(*place)).is_empty()
@@ -63,7 +71,7 @@ impl Checker for ReplicaMoves {
                     if is_lost(model, topic.name().as_str(), partition) {
                         return verdict.allow("move of an audit's log whose replicas are corrupt");
                     }
-                    if awaits_operator(model, partition) {
+                    if self.awaits_operator(model, partition) {
                         return verdict.allow("move to a replica that keeps lost records");
                     }
                     return verdict.fail(
@@ -103,14 +111,39 @@ impl Checker for ReplicaMoves {
     }
 }
 
-/// Whether an added replica has committed records that its leader lost beyond the fault budget. An operator must choose a history.
-fn awaits_operator(model: &Ghost, partition: &PartitionImage) -> bool {
-    let is_same = |state: &PartitionImage| std::ptr::eq(state, partition);
-    let mut places = model.places().all();
-    let place = places.find(|place| model.committed_state(*place).is_some_and(is_same));
-    let added = partition.adding_replicas.iter();
-    let mut added = added.filter_map(|id| model.node(*id));
-    place.is_some_and(|place| added.any(|node| model.is_stranded(node, place)))
+impl ReplicaMoves {
+    fn see_moving(&mut self, model: &Ghost, node: usize, probe: &Probe, disk: &Disk) {
+        for replica in &probe.partitions {
+            let is_moving = |place: &Place| {
+                let state = model.committed_state(*place);
+                state.is_some_and(|it| !it.adding_replicas.is_empty())
+            };
+            if let Some(place) = replica.place.filter(is_moving) {
+                let mut batches =
+                    marks_from(disk, &model.places().folder(place), model.start(place));
+                batches.retain(|batch| batch.last < replica.high_watermark);
+                self.committed.insert((node, place), batches);
+            }
+        }
+    }
+
+    /// Whether an added replica has committed records that its leader lost beyond the fault budget. An operator must choose a history.
+    fn awaits_operator(&self, model: &Ghost, partition: &PartitionImage) -> bool {
+        let is_same = |state: &PartitionImage| std::ptr::eq(state, partition);
+        let mut places = model.places().all();
+        let Some(place) = places.find(|it| model.committed_state(*it).is_some_and(is_same)) else {
+            return false;
+        };
+        let log = |id: NodeId| self.committed.get(&(model.node(id)?, place));
+        let (Some(leader), Some(lost_from)) = (log(partition.leader), model.lost_unsynced(place))
+        else {
+            return false;
+        };
+        let added = partition.adding_replicas.iter();
+        added.filter_map(|id| log(*id)?.last()).any(|last| {
+            last.last >= lost_from && leader.iter().all(|batch| batch.digest != last.digest)
+        })
+    }
 }
 
 /// Whether faults have left the partition of an audit, which has no place, leaderless and beyond the fault budget.

@@ -11,7 +11,7 @@ use seedlog_core::{
 };
 
 use super::{
-    Checker, NodeChange,
+    Checker, NodeChange, Phase,
     availability::Availability,
     bench::{Bench, OLD_ID, REPLICATED, log, metadata_records, partition, sound},
     commit_durable::CommitDurable,
@@ -59,7 +59,7 @@ fn replica(node: usize, isr: &[i32], end: i64) -> PartitionProbe {
 
 /// Three replicas hold offsets 0 to 9 in two batches. Node 0 acknowledged both with this ISR.
 fn acknowledged<C: Checker>(checker: C, promise: Promise, isr: &[i32]) -> Bench<C> {
-    let mut bench = Bench::of(checker, promise);
+    let mut bench = Bench::among(checker, promise, 3);
     for node in [0, 1, 2, 0] {
         bench.on(node);
         bench.disk = Disk::new(1);
@@ -398,27 +398,60 @@ fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
     }
 }
 
+/// Node 0 leads while node 2 is being added, and has lost its second batch or not.
+fn moving<C: Checker>(checker: C, has_lost: bool) -> Bench<C> {
+    let mut bench = acknowledged(checker, Promise::single(false), &[1]);
+    if has_lost {
+        lose_tail(&mut bench, 0, Cause::Power);
+        bench.probe(replica(0, &[1], 5));
+    }
+    bench.name();
+    let mut records = election(false);
+    let started = Record::from(PartitionChangeV1 {
+        replicas: Some(vec![NodeId(3), NodeId(1)]),
+        directories: Some(vec![Uuid::ZERO; 2]),
+        adding_replicas: Some(vec![NodeId(3)]),
+        ..PartitionChangeV1::none(OLD_ID, 0)
+    });
+    records.push(started.encode().unwrap().into());
+    let end = metadata_records(&mut bench.disk, &records);
+    bench.quorum_of((1, 1), end, end);
+    bench
+}
+
 /// Cluster seed 0xb60eb.
 #[test]
 fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
-    for has_left_log in [false, true] {
-        let mut bench = acknowledged(ReplicaMoves::default(), policy(false, 2), &[1, 2]);
-        bench.name();
-        for node in [0, 1].into_iter().filter(|_| has_left_log) {
-            lose_tail(&mut bench, node, Cause::Power);
-            bench.probe(replica(node, &[1, 2], 5));
+    for (has_lost, committed) in [(false, 10), (true, 5), (true, 10)] {
+        let mut bench = moving(ReplicaMoves::default(), has_lost);
+        bench.phase(Phase::Drain);
+        for (node, end) in [(0, if has_lost { 5 } else { 10 }), (2, committed)] {
+            bench.on(node);
+            bench.probe(replica(node, &[1], end));
         }
-        let mut records = election(false);
-        let stalled = Record::from(PartitionChangeV1 {
-            adding_replicas: Some(vec![NodeId(3)]),
-            ..PartitionChangeV1::none(OLD_ID, 0)
-        });
-        records.push(stalled.encode().unwrap().into());
-        bench.on(0);
-        let end = metadata_records(&mut bench.disk, &records);
-        bench.quorum_of((1, 1), end, end);
         bench.judge();
-        assert_eq!(bench.rejects("adding_replicas"), !has_left_log);
+        let is_excused = has_lost && committed == 10;
+        assert_eq!(bench.rejects("adding_replicas"), !is_excused);
+    }
+}
+
+/// Cluster seed 0xb7012.
+#[test]
+fn deposed_leader_may_report_an_end_that_its_successor_lost() {
+    for (node, has_lost) in [(2, true), (2, false), (0, true)] {
+        let mut bench = moving(HwMonotonicView::default(), has_lost);
+        for (node, end) in [(node, 10), (0, 5)] {
+            bench.on(node);
+            bench.pass_millis(10);
+            let note = Note::Bounds {
+                place: Place(0),
+                start: None,
+                end: Some(end),
+                asked: bench.now().as_nanos(),
+            };
+            bench.caused_note(note, Some(bench.disk.step()));
+        }
+        assert_eq!(bench.is_ok(), node == 2 && has_lost);
     }
 }
 
