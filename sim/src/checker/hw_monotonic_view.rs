@@ -135,8 +135,8 @@ impl HwMonotonicView {
         // The only copy speaks for itself, over all its epochs, until it is moved to another broker.
         let epoch = |place| {
             if ghost.promise(place).copies == 1 {
-                let is_stale = by.is_some_and(|node| is_stale(ghost, place, node));
-                return (!is_stale).then_some(Epoch(0));
+                let is_removed = by.is_some_and(|node| is_removed(ghost, place, node));
+                return (!is_removed).then_some(Epoch(0));
             }
             ghost.leadership(by?, place, left)
         };
@@ -250,14 +250,9 @@ impl HwMonotonicView {
     }
 }
 
-/// Whether a move has removed a replica, or has left it with records that its successor was allowed to lose.
-fn is_stale(model: &Ghost, place: Place, node: usize) -> bool {
-    let is_other = |id| model.node(id) != Some(node);
-    let has_lost = model.lost_since(place, SimTime::START).is_some();
-    model.committed_state(place).is_some_and(|it| {
-        let is_deposed = it.replicas.len() > 1 && is_other(it.leader);
-        it.replicas.iter().copied().all(is_other) || is_deposed && has_lost
-    })
+fn is_removed(model: &Ghost, place: Place, node: usize) -> bool {
+    let state = model.committed_state(place);
+    state.is_some_and(|it| it.replicas.iter().all(|id| model.node(*id) != Some(node)))
 }
 
 /// What a leader answered.

@@ -186,8 +186,8 @@ fn by_id(cases: &mut Cases<'_>) {
             "Metadata",
             12,
             json!({ "topics": [{ "topicId": id, "name": null }], "allowAutoTopicCreation": false }),
-            // During the deletion, Kafka may resolve the id and then miss the name.
-            |answer| answer["topics"][0]["name"].is_null(),
+            // During the deletion, Kafka may miss the name of the id, or omit the topic.
+            |answer| answer["topics"][0]["errorCode"] == 100,
         );
     });
 }
