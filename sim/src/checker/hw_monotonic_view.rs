@@ -45,21 +45,21 @@ impl Checker for HwMonotonicView {
         true
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
             Seen::Note { note, cause, .. } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
                 let by = cause.map(|cause| cause.node);
-                self.note(ghost, note, (left, by), verdict);
+                self.note(model, note, (left, by), verdict);
             }
-            Seen::Node { node, change, .. } => self.node(ghost, *node, change, verdict.at()),
+            Seen::Node { node, change, .. } => self.node(model, *node, change, verdict.at()),
             // A leader that had a loss may have been elected with leave.
             Seen::Probe { node, .. } => {
-                let places = ghost.places().all();
-                let known = places.map(|place| ghost.unclean_elections(place).len());
+                let places = model.places().all();
+                let known = places.map(|place| model.unclean_elections(place).len());
                 let known = known.sum();
                 if std::mem::replace(&mut self.unclean, known) != known {
-                    self.forgive(ghost, *node, verdict.at(), verdict.at());
+                    self.forgive(model, *node, verdict.at(), verdict.at());
                 }
             }
             _ => {}
@@ -68,17 +68,17 @@ impl Checker for HwMonotonicView {
 }
 
 impl HwMonotonicView {
-    fn node(&mut self, ghost: &Ghost, node: usize, change: &NodeChange<'_>, at: SimTime) {
+    fn node(&mut self, model: &Ghost, node: usize, change: &NodeChange<'_>, at: SimTime) {
         match change {
             NodeChange::LostPower { .. } | NodeChange::Wiped | NodeChange::Restored { .. } => {
-                self.forgive(ghost, node, at, at)
+                self.forgive(model, node, at, at)
             }
             NodeChange::Damaged(_) => {
-                self.forgive(ghost, node, at, at);
-                for place in ghost
+                self.forgive(model, node, at, at);
+                for place in model
                     .places()
                     .all()
-                    .filter(|place| ghost.is_corrupt_everywhere(*place))
+                    .filter(|place| model.is_corrupt_everywhere(*place))
                 {
                     self.told.insert(
                         place,
@@ -91,7 +91,7 @@ impl HwMonotonicView {
             }
             NodeChange::LostDirty { .. } => {
                 self.reverted.entry(node).or_insert(at);
-                self.forgive(ghost, node, at, at);
+                self.forgive(model, node, at, at);
             }
             NodeChange::Crashed
             | NodeChange::Stopped
@@ -99,7 +99,7 @@ impl HwMonotonicView {
             | NodeChange::GaveUp(_)
             | NodeChange::Panicked(_) => {
                 if let Some(since) = self.reverted.remove(&node) {
-                    self.forgive(ghost, node, since, at);
+                    self.forgive(model, node, since, at);
                 }
             }
             _ => {}
@@ -107,18 +107,18 @@ impl HwMonotonicView {
     }
 
     /// Forgets the ends that an allowed loss since some time took back.
-    fn forgive(&mut self, ghost: &Ghost, node: usize, since: SimTime, at: SimTime) {
-        for place in ghost.places().all() {
+    fn forgive(&mut self, model: &Ghost, node: usize, since: SimTime, at: SimTime) {
+        for place in model.places().all() {
             // Answers may be under way of which nothing was heard yet.
             let told = self.told.entry(place).or_default();
-            let lost = ghost.lost_since(place, since);
+            let lost = model.lost_since(place, since);
             if let Some(lost) = lost {
                 told.since = at;
                 for ends in told.ends.values_mut() {
                     ends.retain(|(_, end)| *end <= lost);
                 }
             }
-            if ghost.is_beyond(node) {
+            if model.is_beyond(node) {
                 told.ends.clear();
                 told.starts.clear();
             }
@@ -127,18 +127,18 @@ impl HwMonotonicView {
 
     fn note(
         &mut self,
-        ghost: &Ghost,
+        model: &Ghost,
         note: &Note,
         (left, by): (SimTime, Option<usize>),
         verdict: &mut Verdict<'_>,
     ) {
         // The only copy speaks for itself, over all its epochs, until it is moved to another broker.
         let epoch = |place| {
-            if ghost.promise(place).copies == 1 {
-                let is_removed = by.is_some_and(|node| is_removed(ghost, place, node));
+            if model.promise(place).copies == 1 {
+                let is_removed = by.is_some_and(|node| is_removed(model, place, node));
                 return (!is_removed).then_some(Epoch(0));
             }
-            ghost.leadership(by?, place, left)
+            model.leadership(by?, place, left)
         };
         match note {
             Note::Polled {
@@ -159,7 +159,7 @@ impl HwMonotonicView {
                         end: Some(*high_watermark),
                         names_end: false,
                     };
-                    self.answer(ghost, *place, told, verdict);
+                    self.answer(model, *place, told, verdict);
                 }
             }
             Note::Bounds {
@@ -178,20 +178,20 @@ impl HwMonotonicView {
                         end: *end,
                         names_end: true,
                     };
-                    self.answer(ghost, *place, told, verdict);
+                    self.answer(model, *place, told, verdict);
                 }
             }
             Note::Answered {
                 write,
                 outcome: Outcome::Ok(acked),
             } => {
-                let Some(write) = ghost.write(*write).filter(|write| write.acks == Acks::All)
+                let Some(write) = model.write(*write).filter(|write| write.acks == Acks::All)
                 else {
                     return;
                 };
                 let told = self.told.entry(write.place).or_default();
                 let epoch = epoch(write.place).filter(|_| left > told.since);
-                if let Some(epoch) = epoch.filter(|epoch| !ghost.is_overtaken(write.place, *epoch))
+                if let Some(epoch) = epoch.filter(|epoch| !model.is_overtaken(write.place, *epoch))
                 {
                     hear(
                         told.ends.entry(epoch).or_default(),
@@ -204,10 +204,10 @@ impl HwMonotonicView {
         }
     }
 
-    fn answer(&mut self, ghost: &Ghost, place: Place, answer: Answer, verdict: &mut Verdict<'_>) {
+    fn answer(&mut self, model: &Ghost, place: Place, answer: Answer, verdict: &mut Verdict<'_>) {
         let told = self.told.entry(place).or_default();
         let Answer { epoch, asked, .. } = answer;
-        if answer.left <= told.since || ghost.is_beyond_any() || ghost.is_corrupt_everywhere(place)
+        if answer.left <= told.since || model.is_beyond_any() || model.is_corrupt_everywhere(place)
         {
             return;
         }
@@ -238,12 +238,15 @@ impl HwMonotonicView {
                     format!("the {what} of a log, as told to clients, does not go back"),
                     format!(
                         "{}: {before} known at {at}, {value} answered in epoch {} to a question asked at {asked}",
-                        ghost.places().partition(place),
+                        model.places().partition(place),
                         epoch.0
                     ),
                 );
             }
-            if !ghost.is_overtaken(place, epoch) {
+            let is_lost = what == "end"
+                && model.promise(place).copies > 1
+                && model.was_deposed_after_loss(place, epoch, value);
+            if !model.is_overtaken(place, epoch) && !is_lost {
                 hear(heard.entry(epoch).or_default(), verdict.at(), value);
             }
         }

@@ -399,8 +399,8 @@ fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
 }
 
 /// Node 0 leads while node 2 is being added, and has lost its second batch or not.
-fn moving<C: Checker>(checker: C, has_lost: bool) -> Bench<C> {
-    let mut bench = acknowledged(checker, Promise::single(false), &[1]);
+fn moving(has_lost: bool) -> Bench<ReplicaMoves> {
+    let mut bench = acknowledged(ReplicaMoves::default(), Promise::single(false), &[1]);
     if has_lost {
         lose_tail(&mut bench, 0, Cause::Power);
         bench.probe(replica(0, &[1], 5));
@@ -423,7 +423,7 @@ fn moving<C: Checker>(checker: C, has_lost: bool) -> Bench<C> {
 #[test]
 fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
     for (has_lost, committed) in [(false, 10), (true, 5), (true, 10)] {
-        let mut bench = moving(ReplicaMoves::default(), has_lost);
+        let mut bench = moving(has_lost);
         bench.phase(Phase::Drain);
         for (node, end) in [(0, if has_lost { 5 } else { 10 }), (2, committed)] {
             bench.on(node);
@@ -438,9 +438,22 @@ fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
 /// Cluster seed 0xb7012.
 #[test]
 fn deposed_leader_may_report_an_end_that_its_successor_lost() {
-    for (node, has_lost) in [(2, true), (2, false), (0, true)] {
-        let mut bench = moving(HwMonotonicView::default(), has_lost);
-        for (node, end) in [(node, 10), (0, 5)] {
+    for has_lost in [false, true] {
+        let mut bench = acknowledged(HwMonotonicView::default(), policy(false, 1), &[1, 3]);
+        let successor = |epoch, end| PartitionProbe {
+            leads: true,
+            leader: Some(NodeId(3)),
+            leader_epoch: Epoch(epoch),
+            partition_epoch: epoch,
+            ..replica(2, &[3], end)
+        };
+        bench.on(2);
+        bench.probe(successor(1, 10));
+        if has_lost {
+            lose_tail(&mut bench, 2, Cause::Power);
+        }
+        bench.probe(successor(2, if has_lost { 5 } else { 10 }));
+        for (node, end) in [(0, 10), (2, 5)] {
             bench.on(node);
             bench.pass_millis(10);
             let note = Note::Bounds {
@@ -451,7 +464,7 @@ fn deposed_leader_may_report_an_end_that_its_successor_lost() {
             };
             bench.caused_note(note, Some(bench.disk.step()));
         }
-        assert_eq!(bench.is_ok(), node == 2 && has_lost);
+        assert_eq!(bench.is_ok(), has_lost);
     }
 }
 
