@@ -3,7 +3,7 @@
 use seedlog_sim::{
     disk::{Damage, Survival},
     history::Acks,
-    plan::{Fault, Glob, LinkFault},
+    plan::{Audit, Fault, Glob, LinkFault},
     random::Stream,
     scenario::{Producers, Rule, Scenario},
 };
@@ -86,6 +86,24 @@ pub(super) fn repair(scenario: Scenario, stream: &mut Stream) -> Scenario {
         scenario = scenario.fault_at(3_000 + stream.magnitude(20..=1_000), fault);
     }
     scenario
+}
+
+/// A disk is restored from a backup that predates tombstones which have since expired.
+pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (node, audit) = (stream.index(3), Audit::Compaction);
+    let restore = Fault::Restore {
+        node,
+        directory: None,
+        down_ms: stream.magnitude(1..=1_000),
+    };
+    scenario
+        .topic("t0", 1, Rule::Durable)
+        .replication(3, 2)
+        .property("log.cleaner.backoff.ms", "400")
+        .fault_at(1, Fault::Audit { audit, place: 0 })
+        .fault_at(stream.within(3_000..=8_000), Fault::Snapshot { node })
+        .fault_at(stream.within(15_000..=24_000), restore)
+        .lasting_ms(30_000)
 }
 
 /// The only replica of a partition is lost.
