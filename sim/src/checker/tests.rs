@@ -128,6 +128,29 @@ fn record_may_leave_the_log_only_beyond_the_budget() {
     }
 }
 
+/// Cluster seed 0x23.
+#[test]
+fn record_may_leave_the_log_with_the_last_holder_that_kept_it() {
+    for (kept, is_allowed) in [([1, 2], true), ([1, 3], false)] {
+        let mut bench = acknowledged(LostWrite, policy(false, 2), ALL);
+        for node in [1, 0] {
+            lose_tail(&mut bench, node, Cause::Power);
+        }
+        bench.name();
+        let mut records = election(false);
+        let shrunk = Record::from(PartitionChangeV1 {
+            replicas: Some(kept.map(NodeId).to_vec()),
+            directories: Some(vec![Uuid::ZERO; 2]),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(shrunk.encode().unwrap().into());
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
+        bench.drain(FIRST_HALF);
+        assert_eq!(bench.is_ok(), is_allowed, "{:?}", bench.findings());
+    }
+}
+
 #[test]
 fn loss_beyond_the_budget_covers_only_what_was_destroyed() {
     let mut bench = acknowledged(LostWrite, policy(false, 2), ALL);

@@ -197,27 +197,40 @@ impl Known {
         if self.promise.durable && !by_disk {
             return;
         }
-        let mut loss = Loss {
-            at,
-            from: range.0,
-            by_disk,
-            epoch: None,
-            is_unclean: false,
-        };
         if self.promise.copies == 1 {
-            return self.losses.allow(loss);
+            return self.losses.allow(Loss {
+                at,
+                from: range.0,
+                by_disk,
+                epoch: None,
+                is_unclean: false,
+            });
         }
         self.losses.open_gap(node, range, by_disk);
-        loss.epoch = self.copies.newest().map(|epoch| Epoch(epoch.0 + 1));
+        self.allow_beyond_budget(at);
+    }
+
+    /// A reassignment leaves these replicas. A removed holder takes along the records that the others have already lost.
+    pub(super) fn keep_replicas(&mut self, at: SimTime, replicas: &[usize]) {
+        let before = self.holders.nodes();
+        self.holders.narrow(replicas);
+        let holders = self.holders.nodes();
+        if holders != before && !holders.is_empty() {
+            self.allow_beyond_budget(at);
+        }
+    }
+
+    fn allow_beyond_budget(&mut self, at: SimTime) {
+        let epoch = self.copies.newest().map(|epoch| Epoch(epoch.0 + 1));
+        let holders = self.holders.nodes();
         for by_disk in [true, false] {
-            if let Some(from) =
-                self.losses
-                    .beyond_budget(&self.holders.nodes(), &self.damaged, by_disk)
-            {
+            if let Some(from) = self.losses.beyond_budget(&holders, &self.damaged, by_disk) {
                 self.losses.allow(Loss {
+                    at,
                     from,
                     by_disk,
-                    ..loss
+                    epoch,
+                    is_unclean: false,
                 });
                 self.copies.forget(from);
             }

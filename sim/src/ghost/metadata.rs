@@ -149,7 +149,7 @@ impl Ghost {
                         continue;
                     };
                     self.see_retention(place, topic_id, end);
-                    self.see_replicas(place, is_unclean, end);
+                    self.see_replicas(at, place, is_unclean, end);
                     if is_unclean {
                         self.elect_uncleanly(at, place, leader, epoch);
                     }

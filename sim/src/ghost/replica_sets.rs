@@ -69,7 +69,13 @@ impl Ghost {
     }
 
     /// A record that ends at `end` changed a partition.
-    pub(super) fn see_replicas(&mut self, place: Place, is_unclean: bool, end: i64) -> Option<()> {
+    pub(super) fn see_replicas(
+        &mut self,
+        at: SimTime,
+        place: Place,
+        is_unclean: bool,
+        end: i64,
+    ) -> Option<()> {
         let image = &self.metadata.image;
         let topic = image.topic_by_id(self.places.topic_id(place)?)?;
         let now = topic
@@ -82,18 +88,15 @@ impl Ghost {
         };
         let replicas = self.nodes_of(&now.replicas);
         let known = &mut self.known[place.0];
-        known.holders.narrow(&replicas);
+        known.keep_replicas(at, &replicas);
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
             (known.promise.copies, known.settings.copies) = (factor, factor);
             known.configure(image.topic_configs(topic.name().as_str()), end);
         }
         if let Some(guarantee) = self.broken_by(place, &before, &now).filter(|_| !is_unclean) {
-            let ends: Vec<(usize, i64)> = self
-                .copies(place)
-                .iter()
-                .map(|(node, copy)| (node + 1, copy.end))
-                .collect();
+            let ends = self.copies(place).iter();
+            let ends: Vec<_> = ends.map(|(node, copy)| (node + 1, copy.end)).collect();
             let (name, committed) = (self.places.partition(place), self.committed_end(place));
             let seen = format!(
                 "{name} is committed up to {committed}, (broker, log end) is {ends:?}, and it changes from {before:?} to {now:?}"
