@@ -20,6 +20,8 @@ pub(super) struct RecoveryOracle {
     left: BTreeMap<usize, Left>,
     /// Logs that a fault changed since they last opened. The exemption of a repaired log can end in the step in which it opens.
     corrupted: BTreeSet<(usize, Place)>,
+    /// The batches that a node had written when an fsync failed. The journal may restore those that were dropped.
+    written: BTreeSet<(usize, u64)>,
     /// Logs that opened in this step: start and end.
     opened: Vec<(usize, Place, i64, i64)>,
 }
@@ -122,9 +124,12 @@ impl RecoveryOracle {
                 let corrupt = all.filter(|place| model.is_corrupt_on(node, *place));
                 self.corrupted.extend(corrupt.map(|place| (node, place)));
             }
+            NodeChange::LostDirty { before } => {
+                let batches = before.values().flatten();
+                self.written.extend(batches.map(|it| (node, it.digest)));
+            }
             NodeChange::Started
             | NodeChange::StopAsked
-            | NodeChange::LostDirty { .. }
             | NodeChange::Ready
             | NodeChange::Lied
             | NodeChange::LeftBehind => {}
@@ -153,7 +158,7 @@ impl RecoveryOracle {
         // Past bytes that went bad, what was never synced is beyond every promise.
         let only_synced = by_power || is_corrupt;
         let kept = kept(left, model.start(place), only_synced);
-        let now = ghost::view(model.places(), disk)
+        let mut now = ghost::view(model.places(), disk)
             .remove(&place)
             .unwrap_or_default();
         let there: BTreeSet<u64> = now.iter().map(|mark| mark.digest).collect();
@@ -203,10 +208,8 @@ impl RecoveryOracle {
             return;
         }
         // What was cut off and not synced may be there again.
-        let now: Vec<BatchMark> = now
-            .into_iter()
-            .filter(|mark| !model.was_written(place, mark.digest))
-            .collect();
+        now.retain(|mark| !model.was_written(place, mark.digest));
+        now.retain(|mark| !self.written.contains(&(node, mark.digest)));
         invented(left, &now, (start, end), |mark| {
             verdict.fail(
                 "a log opens with nothing that was not written",
@@ -327,6 +330,24 @@ mod tests {
         bench.event(opened(0, 10));
         bench.probe(sound());
         assert!(bench.is_ok());
+    }
+
+    /// Seed 0xa31c3.
+    #[test]
+    fn only_a_batch_that_a_failed_fsync_dropped_may_return() {
+        for (end, is_ok) in [(12, true), (13, false)] {
+            let mut bench = written();
+            let before = &bench.view();
+            bench.disk = Disk::new(1);
+            log(&mut bench.disk, &[(0, 5), (5, 10)]);
+            bench.node(NodeChange::LostDirty { before });
+            bench.node(NodeChange::Stopped);
+            bench.node(NodeChange::Started);
+            log(&mut bench.disk, &[(10, end)]);
+            bench.event(opened(0, end));
+            bench.probe(sound());
+            assert_eq!(bench.rejects("were never there"), !is_ok);
+        }
     }
 
     /// Cluster seed 0xb703d.
