@@ -54,7 +54,7 @@ impl Holders {
         self.possible.insert(leader);
     }
 
-    /// The first leader may commit with this ISR.
+    /// A new leader may commit with this ISR.
     pub(super) fn create(&mut self, isr: Vec<usize>) {
         self.possible.extend(isr);
     }

@@ -210,8 +210,15 @@ impl Known {
         self.allow_beyond_budget(at);
     }
 
-    /// A reassignment leaves these replicas. A removed holder takes along the records that the others have already lost.
-    pub(super) fn keep_replicas(&mut self, at: SimTime, replicas: &[usize]) {
+    /// The controller has changed the partition. A removed holder takes along the records that the others have already lost.
+    pub(super) fn see_assignment(
+        &mut self,
+        at: SimTime,
+        replicas: &[usize],
+        leader: Option<usize>,
+    ) {
+        // No other broker can know whether an elected leader got as far as a commit.
+        self.holders.create(Vec::from_iter(leader));
         let before = self.holders.nodes();
         self.holders.narrow(replicas);
         let holders = self.holders.nodes();

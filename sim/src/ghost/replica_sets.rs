@@ -86,9 +86,9 @@ impl Ghost {
             self.known[place.0].holders.create(isr);
             return None;
         };
-        let replicas = self.nodes_of(&now.replicas);
+        let (replicas, leader) = (self.nodes_of(&now.replicas), self.node(now.leader));
         let known = &mut self.known[place.0];
-        known.keep_replicas(at, &replicas);
+        known.see_assignment(at, &replicas, leader);
         let factor = now.replicas.len() - now.adding_replicas.len();
         if factor != before.replicas.len() - before.adding_replicas.len() {
             (known.promise.copies, known.settings.copies) = (factor, factor);

@@ -1,0 +1,95 @@
+//! Constructed histories for faults during a reassignment.
+
+use super::*;
+
+/// Cluster seed 0xb4113.
+#[test]
+fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
+    for corrupt in [&[0][..], &[0, 1], &[0, 2]] {
+        let mut bench = Bench::of(ReplicaMoves::default(), REPLICATED);
+        let mut records = election(false);
+        let topic = Record::from(TopicV1 {
+            name: "audit-1".to_owned(),
+            topic_id: OLD_ID,
+        });
+        records[ALL.len()] = topic.encode().unwrap().into();
+        let stalled = Record::from(PartitionChangeV1 {
+            isr: Some(Vec::new()),
+            leader: Some(NodeId(-1)),
+            adding_replicas: Some(vec![NodeId(3)]),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(stalled.encode().unwrap().into());
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
+        for node in corrupt {
+            bench.on(*node);
+            bench.node(NodeChange::Damaged(&DamageDone {
+                path: "audit-1-0/0.log".to_owned(),
+                at: 0,
+            }));
+        }
+        bench.judge();
+        assert_eq!(bench.rejects("audit-1"), corrupt != [0, 1]);
+    }
+}
+
+/// Node 0 leads while node 2 is being added, and has lost its second batch or not.
+fn moving(has_lost: bool) -> Bench<ReplicaMoves> {
+    let mut bench = acknowledged(ReplicaMoves::default(), Promise::single(false), &[1]);
+    if has_lost {
+        lose_tail(&mut bench, 0, Cause::Power);
+        bench.probe(replica(0, &[1], 5));
+    }
+    bench.name();
+    let mut records = election(false);
+    let started = Record::from(PartitionChangeV1 {
+        replicas: Some(vec![NodeId(3), NodeId(1)]),
+        directories: Some(vec![Uuid::ZERO; 2]),
+        adding_replicas: Some(vec![NodeId(3)]),
+        ..PartitionChangeV1::none(OLD_ID, 0)
+    });
+    records.push(started.encode().unwrap().into());
+    let end = metadata_records(&mut bench.disk, &records);
+    bench.quorum_of((1, 1), end, end);
+    bench
+}
+
+/// Cluster seed 0xb60eb.
+#[test]
+fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
+    for (has_lost, committed) in [(false, 10), (true, 5), (true, 10)] {
+        let mut bench = moving(has_lost);
+        bench.phase(Phase::Drain);
+        for (node, end) in [(0, if has_lost { 5 } else { 10 }), (2, committed)] {
+            bench.on(node);
+            bench.probe(replica(node, &[1], end));
+        }
+        bench.judge();
+        let is_excused = has_lost && committed == 10;
+        assert_eq!(bench.rejects("adding_replicas"), !is_excused);
+    }
+}
+
+/// Cluster seed 0x23.
+#[test]
+fn record_may_leave_the_log_with_the_last_holder_that_kept_it() {
+    for (kept, is_allowed) in [([1, 2], true), ([1, 3], false)] {
+        let mut bench = acknowledged(LostWrite, policy(false, 2), ALL);
+        for node in [1, 0] {
+            lose_tail(&mut bench, node, Cause::Power);
+        }
+        bench.name();
+        let mut records = election(false);
+        let shrunk = Record::from(PartitionChangeV1 {
+            replicas: Some(kept.map(NodeId).to_vec()),
+            directories: Some(vec![Uuid::ZERO; 2]),
+            ..PartitionChangeV1::none(OLD_ID, 0)
+        });
+        records.push(shrunk.encode().unwrap().into());
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
+        bench.drain(FIRST_HALF);
+        assert_eq!(bench.is_ok(), is_allowed, "{:?}", bench.findings());
+    }
+}
