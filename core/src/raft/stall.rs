@@ -10,10 +10,11 @@ impl Raft {
         if !is_stalled || !matches!(self.phase, Phase::Running) || !self.is_elected() {
             return;
         }
+        // A voter that waits for a snapshot from this disk can vote, though it makes no progress.
         let others = self.voters.iter().map(super::Voter::key);
-        let fetching =
-            others.filter(|key| *key != self.local.key && self.is_fetching(*key, cx.now.instant));
-        if fetching.count() >= self.voters.majority() {
+        let live =
+            others.filter(|key| *key != self.local.key && !self.is_silent(key.id, cx.now.instant));
+        if live.count() >= self.voters.majority() {
             self.resign(cx);
             self.finish(cx, Ok(()));
         }

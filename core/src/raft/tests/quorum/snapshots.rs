@@ -20,6 +20,34 @@ fn busy(quorum: &mut Quorum, records: usize) {
     }
 }
 
+/// Cluster seed 0xb80ea.
+#[test]
+fn stalled_leader_resigns_once_a_voter_that_needs_a_snapshot_returns() {
+    let mut quorum = Quorum::new(1, 3, 0).with(eager).found();
+    assert!(quorum.run_until(3_000, Quorum::is_settled));
+    let leader = quorum.leader().unwrap();
+    let away = leader % 3 + 1;
+    quorum.end(away, End::Power);
+    busy(&mut quorum, 40);
+    quorum.run(5_000);
+    let still_leads = |quorum: &mut Quorum| {
+        quorum.act(leader, |node, moment| {
+            node.call(moment, |raft, cx| raft.set_disk_stalled(cx, true))
+        });
+        quorum.live(leader).raft.is_elected()
+    };
+    assert!(still_leads(&mut quorum), "one voter elects no successor");
+    quorum.start(away);
+    while still_leads(&mut quorum) {
+        assert!(quorum.step(quorum.now_us + 10_000_000));
+    }
+    let log_start = |id| quorum.live(id).raft.probe().log_start;
+    assert!(
+        log_start(away) < log_start(leader),
+        "it has no snapshot yet"
+    );
+}
+
 #[test]
 fn replica_that_was_away_catches_up_from_a_snapshot() {
     for seed in 0..10 {
