@@ -473,3 +473,27 @@ fn cluster_goes_on_without_any_one_of_its_brokers() {
         assert_eq!(partition.isr_nodes.len(), 3, "{answer:?}");
     }
 }
+
+/// Cluster seed 0xb80ed.
+#[test]
+fn forwarded_request_leaves_a_half_open_connection_after_the_socket_timeout() {
+    let mut net = Net::new(3);
+    let name = "controller.socket.timeout.ms".to_owned();
+    net.properties.insert(name, "3000".to_owned());
+    for at in 0..3 {
+        net.kill(at);
+        net.start(at);
+    }
+    net.await_ready();
+    let cluster = net.nodes[0].broker.as_ref().unwrap().cluster.as_ref();
+    let at = usize::from(cluster.unwrap().raft().leader_id() == Some(node_id(0)));
+    let before = net.nodes[at].links.clone();
+    assert_eq!(net.create(at, "first").topics[0].error_code, 0);
+    // The connection that forwarding opened now drops everything. Heartbeats have their own.
+    let links = &mut net.nodes[at].links;
+    links.retain(|connection, _| before.contains_key(connection));
+    let since = net.now.instant;
+    assert_eq!(net.create(at, "second").topics[0].error_code, 0);
+    let waited = net.now.instant.since(since).as_millis();
+    assert!((3_000..4_000).contains(&waited), "{waited} ms");
+}

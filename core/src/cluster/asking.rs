@@ -148,13 +148,22 @@ impl Cluster {
                 api_key: api.key(),
                 version,
                 body,
-                timeout_ms: millis_left(now, until),
+                timeout_ms: millis_left(now, until).min(self.socket_timeout_ms()),
                 answer_bytes_max: ANSWER_BYTES_MAX,
             };
             let event = ClusterEvent::CallController(node, id, call);
             self.events.push_back(event);
         }
         true
+    }
+
+    /// Returns `controller.socket.timeout.ms`. Kafka accepts any value, so one that is not positive means the default.
+    fn socket_timeout_ms(&self) -> u64 {
+        let layers = self.image().layers(&self.fixed, self.node_id);
+        let millis = layers.broker_number("controller.socket.timeout.ms");
+        millis
+            .filter(|millis| *millis > 0)
+            .map_or(OWN_MS, i64::unsigned_abs)
     }
 
     /// Takes another node's answer to a request for the controller, or its loss. A decision counts whoever made it: it was
@@ -311,5 +320,5 @@ fn allocated_block(reply: &AnyReply) -> Result<Range<i64>, ErrorCode> {
 
 fn millis_left(now: Now, until: Instant) -> u64 {
     let left = until.since(now.instant).as_millis();
-    u64::try_from(left).unwrap_or(OWN_MS).clamp(1, OWN_MS)
+    u64::try_from(left).unwrap_or(u64::MAX).max(1)
 }

@@ -123,6 +123,7 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     }
     // A connection that went silent is given up well before the judgement.
     scenario = scenario.property("replica.socket.timeout.ms", "3000");
+    scenario = scenario.property("controller.socket.timeout.ms", "5000");
     scenario = with_timeouts(scenario, stream);
     let mut plan = draw(brokers, lasting_ms, stream);
     super::beside::add(seed, (brokers, lasting_ms), batch, &mut plan);
@@ -425,12 +426,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_drawn_within_the_budget_is_refused_by_it() {
+    fn nothing_drawn_within_the_budget_is_rejected_by_it() {
         for seed in 0..200 {
             for fault in &cluster_swarm("swarm", "swarm", seed).planned().faults {
-                let may_be_refused = matches!(fault.what, Fault::Wipe { .. });
+                let may_be_rejected = matches!(fault.what, Fault::Wipe { .. });
                 let is_allowed = Budget::single(true).allows(&fault.what, 0);
-                assert!(is_allowed || may_be_refused, "{fault:?}");
+                assert!(is_allowed || may_be_rejected, "{fault:?}");
             }
         }
     }

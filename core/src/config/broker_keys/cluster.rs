@@ -39,7 +39,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("controller.quorum.voters", List, Some(""), QuorumVoters, ReadOnly, "The controller quorum as id@host:port pairs."),
     known("controller.quota.window.num", Int, Some("11"), AtLeast(1), ReadOnly),
     known("controller.quota.window.size.seconds", Int, Some("1"), AtLeast(1), ReadOnly),
-    known("controller.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly),
+    key("controller.socket.timeout.ms", Int, Some("30000"), Any, ReadOnly, "How long a request to the active controller waits before it is sent again on a new connection."),
     known("delete.records.purgatory.purge.interval.requests", Int, Some("1"), Any, ReadOnly),
     known("follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide),
     key("follower.replication.throttled.rate", Long, Some("9223372036854775807"), AtLeast(0), ClusterWide, "Bytes per second that a broker fetches for throttled replicas outside the ISR."),
