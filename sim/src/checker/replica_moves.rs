@@ -64,24 +64,13 @@ impl Checker for ReplicaMoves {
         let (image, sets) = (model.committed_image(), &model.replica_sets);
         let mut counts: BTreeMap<NodeId, usize> =
             image.brokers().keys().map(|id| (*id, 0)).collect();
-        for topic in image.topics() {
-            for partition in topic.partitions() {
-                if !partition.adding_replicas.is_empty() || !partition.removing_replicas.is_empty()
-                {
-                    if is_lost(model, topic.name().as_str(), partition) {
-                        return verdict.allow("move of an audit's log whose replicas are corrupt");
-                    }
-                    if self.awaits_operator(model, partition) {
-                        return verdict.allow("move to a replica that keeps lost records");
-                    }
-                    return verdict.fail(
-                        "a reassignment completes in a healed cluster",
-                        format!("{}: {partition:?}", topic.name()),
-                    );
-                }
-                for id in &partition.replicas {
-                    *counts.entry(*id).or_default() += 1;
-                }
+        // A stalled move also stalls the drain or the rebalance that it belongs to.
+        if self.judge_moves(model, verdict) {
+            return;
+        }
+        for partition in image.topics().flat_map(|topic| topic.partitions()) {
+            for id in &partition.replicas {
+                *counts.entry(*id).or_default() += 1;
             }
         }
         if let Some(id) = sets.draining.iter().find(|id| counts.remove(id) > Some(0)) {
@@ -112,6 +101,31 @@ impl Checker for ReplicaMoves {
 }
 
 impl ReplicaMoves {
+    /// Judges each move that has not completed; returns whether there is one.
+    fn judge_moves(&self, model: &Ghost, verdict: &mut Verdict<'_>) -> bool {
+        let mut has_stalled = false;
+        for topic in model.committed_image().topics() {
+            for (index, partition) in (0..).zip(topic.partitions()) {
+                if partition.adding_replicas.is_empty() && partition.removing_replicas.is_empty() {
+                    continue;
+                }
+                has_stalled = true;
+                let place = model.places().by_id(topic.id(), index);
+                if is_lost(model, topic.name().as_str(), partition) {
+                    verdict.allow("move of an audit's log whose replicas are corrupt");
+                } else if place.is_some_and(|it| self.awaits_operator(model, it, partition)) {
+                    verdict.allow("move to a replica that keeps lost records");
+                } else {
+                    verdict.fail(
+                        "a reassignment completes in a healed cluster",
+                        format!("{}: {partition:?}", topic.name()),
+                    );
+                }
+            }
+        }
+        has_stalled
+    }
+
     fn see_moving(&mut self, model: &Ghost, node: usize, probe: &Probe, disk: &Disk) {
         for replica in &probe.partitions {
             let is_moving = |place: &Place| {
@@ -128,12 +142,7 @@ impl ReplicaMoves {
     }
 
     /// Whether an added replica has committed records that its leader lost beyond the fault budget. An operator must choose a history.
-    fn awaits_operator(&self, model: &Ghost, partition: &PartitionImage) -> bool {
-        let is_same = |state: &PartitionImage| std::ptr::eq(state, partition);
-        let mut places = model.places().all();
-        let Some(place) = places.find(|it| model.committed_state(*it).is_some_and(is_same)) else {
-            return false;
-        };
+    fn awaits_operator(&self, model: &Ghost, place: Place, partition: &PartitionImage) -> bool {
         let log = |id: NodeId| self.committed.get(&(model.node(id)?, place));
         let (Some(leader), Some(lost_from)) = (log(partition.leader), model.lost_unsynced(place))
         else {

@@ -34,8 +34,38 @@ fn move_of_an_audits_log_may_stall_only_after_two_replicas_were_corrupted() {
     }
 }
 
+#[test]
+fn excused_move_does_not_excuse_another() {
+    let topic_id = Uuid([0xff; 16]);
+    let name = "u".to_owned();
+    let stalled = PartitionV1 {
+        topic_id,
+        partition_id: 0,
+        replicas: vec![NodeId(1), NodeId(2)],
+        directories: vec![Uuid::ZERO; 2],
+        isr: vec![NodeId(1)],
+        elr: Vec::new(),
+        last_known_elr: Vec::new(),
+        removing_replicas: Vec::new(),
+        adding_replicas: vec![NodeId(2)],
+        leader: NodeId(1),
+        leader_recovering: false,
+        leader_epoch: Epoch(0),
+        partition_epoch: 0,
+    };
+    let mut bench = moving(true, &[TopicV1 { name, topic_id }.into(), stalled.into()]);
+    bench.phase(Phase::Drain);
+    for (node, end) in [(0, 5), (2, 10)] {
+        bench.on(node);
+        bench.probe(replica(node, &[1], end));
+    }
+    bench.judge();
+    assert!(bench.rejects("u: "), "{:?}", bench.findings());
+    assert_eq!((bench.findings().len(), bench.allowed()), (1, 1));
+}
+
 /// Node 0 leads while node 2 is being added, and has lost its second batch or not.
-fn moving(has_lost: bool) -> Bench<ReplicaMoves> {
+fn moving(has_lost: bool, later: &[Record]) -> Bench<ReplicaMoves> {
     let mut bench = acknowledged(ReplicaMoves::default(), Promise::single(false), &[1]);
     if has_lost {
         lose_tail(&mut bench, 0, Cause::Power);
@@ -49,7 +79,9 @@ fn moving(has_lost: bool) -> Bench<ReplicaMoves> {
         adding_replicas: Some(vec![NodeId(3)]),
         ..PartitionChangeV1::none(OLD_ID, 0)
     });
-    records.push(started.encode().unwrap().into());
+    for record in [&started].into_iter().chain(later) {
+        records.push(record.encode().unwrap().into());
+    }
     let end = metadata_records(&mut bench.disk, &records);
     bench.quorum_of((1, 1), end, end);
     bench
@@ -59,7 +91,7 @@ fn moving(has_lost: bool) -> Bench<ReplicaMoves> {
 #[test]
 fn move_may_stall_only_for_a_replica_that_keeps_records_which_left_the_log() {
     for (has_lost, committed) in [(false, 10), (true, 5), (true, 10)] {
-        let mut bench = moving(has_lost);
+        let mut bench = moving(has_lost, &[]);
         bench.phase(Phase::Drain);
         for (node, end) in [(0, if has_lost { 5 } else { 10 }), (2, committed)] {
             bench.on(node);
