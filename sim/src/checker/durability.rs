@@ -272,8 +272,12 @@ impl Replicas<'_> {
 
 /// Returns the batches before the first hole. A hole among records that may be deleted, but are not yet, also ends the log.
 fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -> Vec<BatchMark> {
-    let mut batches = disk.segments_in(directory).flat_map(|id| disk.batches(id));
-    let first = batches.next().map_or(0, |batch| batch.base);
+    // Deletion removes whole segments, so an oldest one that lacks its first batch begins with a hole.
+    let oldest = disk.segments_in(directory).next();
+    let first = oldest
+        .and_then(|id| disk.batches(id).first())
+        .filter(|batch| batch.at == 0)
+        .map_or(0, |batch| batch.base);
     intact_prefix(
         disk,
         directory,
@@ -288,8 +292,35 @@ fn contains(log: &[BatchMark], (base, digest): BatchId) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use seedlog_core::storage::{FileId, FileOp, FilePath, LogDirId, WriteData};
+
     use super::*;
     use crate::checker::bench::log;
+
+    /// Seed 0xa5173.
+    #[test]
+    fn destroyed_first_batch_is_a_hole_until_it_is_deleted() {
+        let mut disk = Disk::new(1);
+        log(&mut disk, &[(0, 5), (5, 10)]);
+        let segment = disk.segments("t-0")[0];
+        let second = disk.content(segment).unwrap().0[disk.batches(segment)[1].at..].to_vec();
+        let open = FileOp::Open {
+            file: FileId(2),
+            path: FilePath::root(LogDirId(0))
+                .join("t-0")
+                .join("00000000000000000005.log"),
+            create: true,
+        };
+        disk.apply(&open).unwrap();
+        for (file, bytes) in [(FileId(2), second), (FileId(1), vec![0xff; 64])] {
+            let data = WriteData::from_body(bytes.into());
+            disk.apply(&FileOp::Write { file, at: 0, data }).unwrap();
+        }
+        for (deletable, end) in [(0..5, None), (5..5, Some(9))] {
+            let batches = recoverable(&disk, "t-0", deletable);
+            assert_eq!(batches.last().map(|batch| batch.last), end);
+        }
+    }
 
     #[test]
     fn hole_ends_a_log_unless_the_records_before_it_are_deleted() {
