@@ -49,6 +49,16 @@ fn election(kind: i8, topics: &[(&str, &[i32])]) -> Value {
 fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
     let serving = run.serving();
+    // Kafka reads the topics and the brokers of a response at different moments, so it can list an unfenced broker as offline.
+    let is_stale = |partition: &Value| {
+        let offline = partition["offlineReplicas"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        offline
+            .filter_map(Value::as_i64)
+            .any(|id| serving.contains(&id))
+    };
     for node in run.cluster.up() {
         run.at(node)
             .send_until("Metadata", 12, body.clone(), |answer| {
@@ -59,6 +69,7 @@ fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
                             && partition["leaderId"] == leader
                             && partition["leaderEpoch"] == epoch
                             && partition["isrNodes"].as_array().map(Vec::len) == Some(in_sync)
+                            && !is_stale(partition)
                     })
                 };
                 (0..).zip(wanted).all(found) && brokers(answer) == serving
