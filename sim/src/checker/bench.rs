@@ -192,12 +192,18 @@ impl<C: Checker> Bench<C> {
         self.ghost.see_repair(self.node, Place(0), base, &self.disk)
     }
 
-    /// A client deletes the first batch of the present node's log.
-    pub(super) fn delete_first_batch(&mut self) {
+    /// The present node has submitted the write of the batch at `index` in its log.
+    pub(super) fn submit(&mut self, index: usize) {
         let segment = self.disk.segments("t-0")[0];
         let (bytes, _) = self.disk.content(segment).expect("the segment exists");
-        let header = bytes.first_chunk().expect("it has a batch");
-        self.ghost.see_append(self.node, Place(0), header, 0);
+        let mark = self.disk.batches(segment)[index];
+        let batch = &bytes[mark.at..mark.end];
+        self.ghost.see_append(self.node, Place(0), batch, 0);
+    }
+
+    /// A client deletes the first batch of the present node's log.
+    pub(super) fn delete_first_batch(&mut self) {
+        self.submit(0);
         self.ghost.see_delete_records(Place(0), -1);
     }
 

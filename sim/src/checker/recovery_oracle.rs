@@ -20,8 +20,6 @@ pub(super) struct RecoveryOracle {
     left: BTreeMap<usize, Left>,
     /// Logs that a fault changed since they last opened. The exemption of a repaired log can end in the step in which it opens.
     corrupted: BTreeSet<(usize, Place)>,
-    /// The batches that a node had written when an fsync failed. The journal may restore those that were dropped.
-    written: BTreeSet<(usize, u64)>,
     /// Logs that opened in this step: start and end.
     opened: Vec<(usize, Place, i64, i64)>,
 }
@@ -124,12 +122,9 @@ impl RecoveryOracle {
                 let corrupt = all.filter(|place| model.is_corrupt_on(node, *place));
                 self.corrupted.extend(corrupt.map(|place| (node, place)));
             }
-            NodeChange::LostDirty { before } => {
-                let batches = before.values().flatten();
-                self.written.extend(batches.map(|it| (node, it.digest)));
-            }
             NodeChange::Started
             | NodeChange::StopAsked
+            | NodeChange::LostDirty { .. }
             | NodeChange::Ready
             | NodeChange::Lied
             | NodeChange::LeftBehind => {}
@@ -207,9 +202,8 @@ impl RecoveryOracle {
             // What went bad at rest is not what was written.
             return;
         }
-        // What was cut off and not synced may be there again.
+        // A truncation that was not synced may be undone, and the journal may restore a batch that its segment never kept.
         now.retain(|mark| !model.was_written(place, mark.digest));
-        now.retain(|mark| !self.written.contains(&(node, mark.digest)));
         invented(left, &now, (start, end), |mark| {
             verdict.fail(
                 "a log opens with nothing that was not written",
@@ -332,15 +326,14 @@ mod tests {
         assert!(bench.is_ok());
     }
 
-    /// Seed 0xa31c3.
+    /// Seeds 0xa31c3 and 0xa617b.
     #[test]
-    fn only_a_batch_that_a_failed_fsync_dropped_may_return() {
+    fn only_a_batch_that_the_broker_appended_may_return() {
         for (end, is_ok) in [(12, true), (13, false)] {
             let mut bench = written();
-            let before = &bench.view();
+            bench.submit(2);
             bench.disk = Disk::new(1);
             log(&mut bench.disk, &[(0, 5), (5, 10)]);
-            bench.node(NodeChange::LostDirty { before });
             bench.node(NodeChange::Stopped);
             bench.node(NodeChange::Started);
             log(&mut bench.disk, &[(10, end)]);

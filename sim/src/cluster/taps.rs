@@ -12,7 +12,7 @@ use seedlog_core::{
 };
 
 use super::{Cluster, host::Status};
-use crate::{ghost::METADATA_FOLDER, history::Place};
+use crate::{batch::HEADER, ghost::METADATA_FOLDER, history::Place};
 
 #[derive(Debug, Default)]
 pub(super) struct Taps {
@@ -110,7 +110,7 @@ impl Cluster {
                 }
             }
             FileOp::Write { file, data, .. } => {
-                if let Some(header) = data.head.as_slice().first_chunk()
+                if data.head.as_slice().len() >= HEADER
                     && let Some(place) = self.taps.segments.get(&(node, *file))
                 {
                     let wall_ms = self.wall_ms(node);
@@ -123,7 +123,8 @@ impl Cluster {
                         .map_or(0, i64::from_be_bytes);
                     let disk = &self.hosts[node].device.disk;
                     let is_repaired = ghost.see_repair(node, *place, base, disk);
-                    ghost.see_append(node, *place, header, wall_ms);
+                    let batch = [data.head.as_slice(), &data.body].concat();
+                    ghost.see_append(node, *place, &batch, wall_ms);
                     if is_repaired {
                         self.count("replica-repaired");
                     }

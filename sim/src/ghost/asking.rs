@@ -194,7 +194,7 @@ impl Ghost {
         self.known[place.0].copies.agreed_epoch()
     }
 
-    /// Returns whether some disk ever held a batch of these bytes.
+    /// Returns whether a broker ever appended, or a disk ever held, a batch of these bytes.
     #[must_use]
     pub fn was_written(&self, place: Place, digest: u64) -> bool {
         self.known[place.0].copies.batches.has(digest)

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::marks_from;
-use crate::disk::{BatchMark, Disk};
+use crate::{
+    digest::Digest,
+    disk::{BatchMark, Disk},
+};
 
 /// See the module.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +91,12 @@ impl Batches {
         self.looked.remove(&node);
     }
 
-    /// Whether a batch was ever seen.
+    /// A broker submits a write. It may reach only the journal, and its segment in a replay.
+    pub(super) fn see_append(&mut self, batch: &[u8]) {
+        self.digests.insert(Digest::of(batch));
+    }
+
+    /// Whether a batch was ever appended or seen.
     pub(super) fn has(&self, digest: u64) -> bool {
         self.digests.contains(&digest)
     }

@@ -136,13 +136,9 @@ impl Ghost {
     }
 
     /// A node submits the write of a batch.
-    pub(crate) fn see_append(
-        &mut self,
-        node: usize,
-        place: Place,
-        header: &[u8; HEADER],
-        wall_ms: i64,
-    ) {
+    pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], wall_ms: i64) {
+        self.known[place.0].copies.batches.see_append(batch);
+        let header = batch.first_chunk().expect("a batch has a header");
         let deletion = &mut self.known[place.0].deletion;
         deletion.append(header, wall_ms);
         deletion.expire(node, self.health.of(node).metadata_end, wall_ms);
