@@ -118,7 +118,11 @@ impl Recovery {
         let log_len = u64::from(segment.size);
         let (mut offsets, offsets_valid) =
             offset_index::decode_prefix(&take(&mut self.reads.offset_index), log_len);
-        let (mut times, times_valid) = time_index::decode_prefix(&take(&mut self.reads.time_index));
+        // A failed read leaves no bytes, which would pass for an index without entries.
+        let is_unread = self.reads.time_index.is_empty()
+            && matches!(segment.indexes, Indexes::Files { times: 1.., .. });
+        let (mut times, is_sorted) = time_index::decode_prefix(&take(&mut self.reads.time_index));
+        let times_valid = is_sorted && !is_unread;
         let is_valid = offsets_valid && times_valid && !was_broken;
         // The indexes reveal a stale recovery point only if entries follow it. The flushed offset always does.
         let is_clean = !self.is_recovered

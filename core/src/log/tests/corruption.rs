@@ -3,6 +3,7 @@
 use crate::{
     event::OfflineReason,
     log::{LogEvent, OpenHint},
+    storage::{FaultKind, FileOp},
 };
 
 use super::{
@@ -210,6 +211,38 @@ fn zeroed_time_index_of_the_active_segment_is_rebuilt_without_a_gap() {
     disk.overwrite(&dir().join(name), Some(zeroed));
     let (disk, _) = Host::opened(disk, config, hint).stop();
     assert_eq!(disk.files(&dir())[name], intact);
+}
+
+/// Found by seed 0xa70da.
+#[test]
+fn unreadable_time_index_is_rebuilt_without_a_gap() {
+    let mut config = small_config();
+    config.segment_bytes = 1 << 20;
+    let name = "00000000000000000000.timeindex";
+    // Only a time index with an odd number of entries has such a length.
+    let is_time_index =
+        |op: &FileOp| matches!(op, FileOp::Read { len, .. } if len % 24 == 12 && *len < 1_000);
+    let mut failed_reads = 0;
+    for batches in 30..45 {
+        let mut host = Host::new(config.clone(), fresh());
+        host.open();
+        host.run();
+        for at in 0..batches {
+            host.append(&batch(at)).unwrap();
+        }
+        host.run();
+        let (disk, mut hint) = host.stop();
+        hint.clean = false;
+        let intact = disk.files(&dir()).remove(name).unwrap();
+        failed_reads += usize::from(intact.len() % 24 == 12);
+        let mut host = Host::on(disk, config.clone(), hint);
+        host.fail = Some((is_time_index, FaultKind::Io));
+        host.open();
+        host.run();
+        host.fail = None;
+        assert_eq!(host.stop().0.files(&dir())[name], intact, "{batches}");
+    }
+    assert!(failed_reads > 0);
 }
 
 /// Found by seeds 0xa1051 and 0xa10d0.
