@@ -234,12 +234,12 @@ fn unreadable_time_index_is_rebuilt_without_a_gap() {
         let (disk, mut hint) = host.stop();
         hint.clean = false;
         let intact = disk.files(&dir()).remove(name).unwrap();
-        failed_reads += usize::from(intact.len() % 24 == 12);
         let mut host = Host::on(disk, config.clone(), hint);
         host.fail = Some((is_time_index, FaultKind::Io));
         host.open();
         host.run();
         host.fail = None;
+        failed_reads += host.failed;
         assert_eq!(host.stop().0.files(&dir())[name], intact, "{batches}");
     }
     assert!(failed_reads > 0);

@@ -46,6 +46,8 @@ pub(super) struct Host {
     pub(super) reads: u64,
     pub(super) read_bytes: u64,
     pub(super) fail: Option<(FailRule, FaultKind)>,
+    /// Operations that `fail` selected.
+    pub(super) failed: u64,
     next_id: u64,
 }
 
@@ -120,6 +122,7 @@ impl Host {
             reads: 0,
             read_bytes: 0,
             fail: None,
+            failed: 0,
             next_id: 0,
         }
     }
@@ -173,7 +176,10 @@ impl Host {
             self.read_bytes += u64::from(len);
         }
         let result = match self.fail {
-            Some((predicate, kind)) if predicate(&op.op) => Err(StorageFault::new(kind)),
+            Some((predicate, kind)) if predicate(&op.op) => {
+                self.failed += 1;
+                Err(StorageFault::new(kind))
+            }
             _ => self.disk.perform(&op.op, submitted),
         };
         if let Some((flush, seq)) = self.pending_flush
