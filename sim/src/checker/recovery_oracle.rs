@@ -202,8 +202,10 @@ impl RecoveryOracle {
             // What went bad at rest is not what was written.
             return;
         }
-        // A truncation that was not synced may be undone, and the journal may restore a batch that its segment never kept.
+        // A truncation that was not synced may be undone.
         now.retain(|mark| !model.was_written(place, mark.digest));
+        // The journal may restore a batch that its segment never kept.
+        now.retain(|mark| !model.was_appended(node, place, mark.digest));
         invented(left, &now, (start, end), |mark| {
             verdict.fail(
                 "a log opens with nothing that was not written",
@@ -253,6 +255,7 @@ mod tests {
     use crate::{
         checker::bench::{Bench, REPLICATED, log, partition, sound},
         disk::Survival,
+        ghost::Promise,
         node::PartitionProbe,
         random::Streams,
     };
@@ -329,9 +332,12 @@ mod tests {
     /// Seeds 0xa31c3 and 0xa617b.
     #[test]
     fn only_a_batch_that_the_broker_appended_may_return() {
-        for (end, is_ok) in [(12, true), (13, false)] {
-            let mut bench = written();
+        for (appender, end, is_ok) in [(0, 12, true), (0, 13, false), (1, 12, false)] {
+            let mut bench = Bench::among(RecoveryOracle::default(), Promise::single(true), 2);
+            bench.on(appender);
+            log(&mut bench.disk, &[(0, 5), (5, 10), (10, 12)]);
             bench.submit(2);
+            bench.on(0);
             bench.disk = Disk::new(1);
             log(&mut bench.disk, &[(0, 5), (5, 10)]);
             bench.node(NodeChange::Stopped);

@@ -194,7 +194,13 @@ impl Ghost {
         self.known[place.0].copies.agreed_epoch()
     }
 
-    /// Returns whether a broker ever appended, or a disk ever held, a batch of these bytes.
+    /// Returns whether this node ever appended a batch of these bytes.
+    pub(crate) fn was_appended(&self, node: usize, place: Place, digest: u64) -> bool {
+        let batches = &self.known[place.0].copies.batches;
+        batches.was_appended(node, digest)
+    }
+
+    /// Returns whether some disk ever held a batch of these bytes.
     #[must_use]
     pub fn was_written(&self, place: Place, digest: u64) -> bool {
         self.known[place.0].copies.batches.has(digest)

@@ -13,6 +13,8 @@ use crate::{
 pub(super) struct Batches {
     known: BTreeMap<(i64, i32), Known>,
     digests: BTreeSet<u64>,
+    /// The digests of the batches that each node appended.
+    appended: BTreeSet<(usize, u64)>,
     /// Up to where each disk was looked at.
     looked: BTreeMap<usize, i64>,
     mismatch: Option<String>,
@@ -92,11 +94,15 @@ impl Batches {
     }
 
     /// A broker submits a write. It may reach only the journal, and its segment in a replay.
-    pub(super) fn see_append(&mut self, batch: &[u8]) {
-        self.digests.insert(Digest::of(batch));
+    pub(super) fn see_append(&mut self, node: usize, batch: &[u8]) {
+        self.appended.insert((node, Digest::of(batch)));
     }
 
-    /// Whether a batch was ever appended or seen.
+    pub(super) fn was_appended(&self, node: usize, digest: u64) -> bool {
+        self.appended.contains(&(node, digest))
+    }
+
+    /// Whether a batch was ever seen.
     pub(super) fn has(&self, digest: u64) -> bool {
         self.digests.contains(&digest)
     }

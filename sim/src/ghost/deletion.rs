@@ -137,7 +137,7 @@ impl Ghost {
 
     /// A node submits the write of a batch.
     pub(crate) fn see_append(&mut self, node: usize, place: Place, batch: &[u8], wall_ms: i64) {
-        self.known[place.0].copies.batches.see_append(batch);
+        self.known[place.0].copies.batches.see_append(node, batch);
         let header = batch.first_chunk().expect("a batch has a header");
         let deletion = &mut self.known[place.0].deletion;
         deletion.append(header, wall_ms);
