@@ -24,7 +24,7 @@ use crate::{
     event::Event,
     ids::Offset,
     planted::{Planted, PlantedSet},
-    storage::{Completion, DirEntry, FileId, OpId, ReadFile, ReadProgress},
+    storage::{Completion, DirEntry, FileId, FilePath, OpId, ReadFile, ReadProgress, StorageFault},
 };
 use aborted::{AbortedIndex, Digest, IndexFile};
 use replay::Replay;
@@ -305,6 +305,13 @@ impl Producers {
         self.loading = Some(Box::new((Loading::Removal, end)));
     }
 
+    /// An unreadable file may be intact, and the only record of producers whose batches are deleted, so it is not discarded.
+    fn fail_read(&mut self, path: FilePath, fault: StorageFault) -> Result<(), Failure> {
+        // The failed read left no file open.
+        self.loading = None;
+        Err(Failure::Fault(path, fault))
+    }
+
     fn replay(&mut self, io: &mut Io<'_>, from: Offset, end: Offset) {
         let is_needed = from < end && !io.planted.has(Planted::B53);
         self.loading = is_needed.then(|| Box::new((Loading::Replay(Replay::start(io, from)), end)));
@@ -335,14 +342,12 @@ impl Producers {
                 let table = match read.on_completion(io.storage, completion) {
                     Ok(ReadProgress::Pending) => return Ok(()),
                     Ok(ReadProgress::Content(file)) => snapshot::decode(&file, offset),
-                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
+                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) => None,
+                    Err(fault) => return self.fail_read(snapshot_path(io.dir, offset), fault),
                 };
-                if let Some((table, mut index)) = table {
+                if let Some((table, index)) = table {
                     self.table = table;
-                    let first = io.segments.first().map_or(end, |segment| segment.base);
-                    index.retain(|file| file.last_offset >= first);
-                    index.reverse();
-                    self.load_index(io, offset, index, end);
+                    self.load_index(io, offset, undeleted(index, io.segments, end), end);
                 } else {
                     io.emit(Event::ProducerSnapshotCorrupt {
                         partition: io.partition.clone(),
@@ -355,7 +360,11 @@ impl Producers {
                 let content = match read.on_completion(io.storage, completion) {
                     Ok(ReadProgress::Pending) => return Ok(()),
                     Ok(ReadProgress::Content(file)) => Some(file),
-                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) | Err(_) => None,
+                    Ok(ReadProgress::Missing | ReadProgress::TooLarge) => None,
+                    Err(fault) => {
+                        let base = remaining.last().expect("its file was read").base;
+                        return self.fail_read(index_path(io.dir, base), fault);
+                    }
                 };
                 let (offset, mut remaining, end) = (*offset, std::mem::take(remaining), *end);
                 let digest = remaining.pop().expect("its file was read");
@@ -411,6 +420,14 @@ impl Producers {
 fn is_tracked(header: BatchHeader<'_>) -> bool {
     header.has_producer_id()
         && (header.base_sequence() >= 0 || header.attributes().is_transactional())
+}
+
+/// Returns the index files with entries for the remaining segments, latest first.
+fn undeleted(mut index: Vec<Digest>, segments: &[Segment], end: Offset) -> Vec<Digest> {
+    let first = segments.first().map_or(end, |segment| segment.base);
+    index.retain(|file| file.last_offset >= first);
+    index.reverse();
+    index
 }
 
 fn segment_of(segments: &[Segment], offset: Offset) -> Offset {

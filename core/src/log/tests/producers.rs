@@ -224,6 +224,30 @@ fn corrupt_or_missing_snapshots_are_rebuilt() {
 }
 
 #[test]
+fn unreadable_snapshot_is_kept_for_the_producers_that_only_it_knows() {
+    let (mut host, mut model) = open(small_config());
+    model.append(&mut host, 1, 2);
+    model.append(&mut host, 2, 30);
+    host.flush_all();
+    host.with(|log, cx| log.delete_before(cx, 25, StartReason::DeleteRecords));
+    host.flush_all();
+    let (disk, hint) = host.stop();
+    let mut host = Host::on(disk, small_config(), hint);
+    let is_snapshot = |op: &FileOp| match op {
+        FileOp::Open { path, .. } => path.relative().ends_with(".snapshot"),
+        _ => false,
+    };
+    host.fail = Some((is_snapshot, FaultKind::Io));
+    host.open();
+    host.run();
+    assert!(host.failed > 0);
+    let is_open = host.log.is_open();
+    host.disk.crash(Keep::All);
+    model.check(&Host::opened(host.disk, small_config(), hint), "reopened");
+    assert!(!is_open);
+}
+
+#[test]
 fn recovery_reads_the_same_amount_from_a_short_and_a_long_log() {
     let read_bytes = |segments: u64| {
         let (mut host, mut model) = open(small_config());

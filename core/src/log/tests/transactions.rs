@@ -156,6 +156,22 @@ fn missing_or_mismatched_index_is_rebuilt() {
 }
 
 #[test]
+fn unreadable_index_takes_the_log_offline_and_removes_nothing() {
+    let (disk, hint) = aborts().0.stop();
+    let before = disk.files(&dir());
+    let mut host = Host::on(disk, small_config(), hint);
+    let is_index = |op: &FileOp| match op {
+        FileOp::Open { path, .. } => path.relative().ends_with(".txnindex"),
+        _ => false,
+    };
+    host.fail = Some((is_index, FaultKind::Io));
+    host.open();
+    host.run();
+    assert!(!host.log.is_open());
+    assert_eq!(host.files(), before);
+}
+
+#[test]
 fn deletion_removes_index_files_and_keeps_an_open_transaction() {
     let (mut host, mut model) = aborts();
     for producer in [2].into_iter().chain([3; 30]) {
