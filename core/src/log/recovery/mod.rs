@@ -11,8 +11,8 @@
 //! | `Metadata` | `partition.metadata` is written, unless it is known to be durable | `Segments` |
 //! | `Segments` | the listed segments are adopted | `Indexes`, or done if there are none |
 //! | `Indexes` | the indexes of the segment with the recovery point are read | `Shorten` or `Scan`, or done if it is cleanly empty |
-//! | `Shorten`, `ShortenSync` | before corrupt indexes are rebuilt, the offset index is truncated and fsynced | `Scan` |
-//! | `Scan` | the batches from the recovery point on are verified | `Truncate`, or `Shorten` if an index was wrong |
+//! | `Shorten`, `ShortenSync` | before indexes are rebuilt, the offset index is truncated and fsynced | `Scan` |
+//! | `Scan` | the batches from the recovery point on are verified | `Truncate`, or `Shorten` for a wrong index or a rescan |
 //! | `Truncate` | a torn tail is truncated | `Sync` |
 //! | `Sync` | the recovered batches are fsynced | done |
 //!
@@ -37,7 +37,7 @@ use super::{
     epoch_cache::EpochCache,
     epochs::EPOCH_FILE,
     partition_metadata,
-    segment::{FileKind, Segment},
+    segment::{FileKind, Indexes, Segment},
     segments::Remover,
     side_files::{Failure, offline_reason},
 };
@@ -96,6 +96,18 @@ struct Reads {
     time_index: Bytes,
     first_header: Bytes,
     chunk: Bytes,
+}
+
+impl Reads {
+    /// Returns whether the read of an index failed or was short. Its bytes would pass for a valid index with fewer entries.
+    fn lacks_entries_of(&self, indexes: &Indexes) -> bool {
+        let lacks = |bytes: &Bytes, kind: FileKind, entries: u32| {
+            bytes.len() / (kind.entry_bytes() as usize) < entries as usize
+        };
+        matches!(*indexes, Indexes::Files { offsets, times }
+            if lacks(&self.offset_index, FileKind::OffsetIndex, offsets)
+                || lacks(&self.time_index, FileKind::TimeIndex, times))
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -320,7 +332,7 @@ impl Recovery {
             Step::Segments => return self.load_segments(w),
             Step::Indexes => return Ok(self.on_indexes_read(w)),
             Step::Shorten => self.sync_offset_index(w),
-            Step::ShortenSync => self.scan_from_index(w),
+            Step::ShortenSync => self.on_shortened(w),
             Step::Scan => self.on_chunk_read(w)?,
             Step::Truncate => return Ok(self.sync_recovered(w)),
             Step::Sync => {

@@ -35,6 +35,8 @@ pub(super) struct Scan {
     has_batches: bool,
     /// The shutdown was clean, so the indexes are complete and the last batches are read only to confirm the log end.
     only_verifies_end: bool,
+    /// The scan has moved on from an earlier segment, and waits to keep its batch order.
+    is_between_segments: bool,
 }
 
 impl Default for Scan {
@@ -46,6 +48,7 @@ impl Default for Scan {
             from_index: false,
             has_batches: false,
             only_verifies_end: false,
+            is_between_segments: false,
         }
     }
 }
@@ -115,12 +118,10 @@ impl Recovery {
             return None;
         }
         let was_broken = matches!(segment.indexes, Indexes::Broken) && !is_empty;
+        let is_unread = self.reads.lacks_entries_of(&segment.indexes);
         let log_len = u64::from(segment.size);
         let (mut offsets, offsets_valid) =
             offset_index::decode_prefix(&take(&mut self.reads.offset_index), log_len);
-        // A failed read leaves no bytes, which would pass for an index without entries.
-        let is_unread = self.reads.time_index.is_empty()
-            && matches!(segment.indexes, Indexes::Files { times: 1.., .. });
         let (mut times, is_sorted) = time_index::decode_prefix(&take(&mut self.reads.time_index));
         let times_valid = is_sorted && !is_unread;
         let is_valid = offsets_valid && times_valid && !was_broken;
@@ -164,12 +165,17 @@ impl Recovery {
         None
     }
 
-    /// Rebuilds the indexes after their entries in memory. The offset index is truncated durably first: if a power loss undid
-    /// only that, the next recovery would trust a time index that lacks entries.
+    /// Rebuilds the indexes after their entries in memory.
     fn rebuild_indexes(&mut self, w: &mut Writer<'_>) {
-        let segment = &w.segments[self.at];
-        segment.report_rebuild(&mut w.env);
+        w.segments[self.at].report_rebuild(&mut w.env);
         self.scan.only_verifies_end = false;
+        self.shorten_offset_index(w);
+    }
+
+    /// Truncates the offset index durably before the time index: if a power loss undid only that, the next recovery would trust
+    /// a time index that lacks entries.
+    fn shorten_offset_index(&mut self, w: &mut Writer<'_>) {
+        let segment = &w.segments[self.at];
         let (len, _) = segment.memory().expect("the scan has an index").file_lens();
         match segment.offset_index.id {
             // Entries past the recovery point are never trusted.
@@ -178,7 +184,7 @@ impl Recovery {
                 let slot = Slot::Required(FileKind::OffsetIndex);
                 self.submit(&mut w.env, FileOp::Truncate { file, len }, slot);
             }
-            _ => self.scan_from_index(w),
+            _ => self.on_shortened(w),
         }
     }
 
@@ -190,7 +196,17 @@ impl Recovery {
         }
     }
 
-    pub(super) fn scan_from_index(&mut self, w: &mut Writer<'_>) {
+    pub(super) fn on_shortened(&mut self, w: &mut Writer<'_>) {
+        if take(&mut self.scan.is_between_segments) {
+            self.step = Step::Scan;
+            self.truncate_indexes(w);
+            self.read_chunk(w, CHUNK_BYTES);
+        } else {
+            self.scan_from_index(w);
+        }
+    }
+
+    fn scan_from_index(&mut self, w: &mut Writer<'_>) {
         let segment = &w.segments[self.at];
         let index = segment.memory().expect("the scan has an index");
         let last = index.offsets().last();
@@ -375,8 +391,12 @@ impl Recovery {
         self.scan.chain.skip_to(base);
         self.open_segment(w);
         w.segments.at_mut(self.at).indexes = Indexes::Memory(Box::new(MemoryIndex::new(base)));
-        self.truncate_indexes(w);
-        self.read_chunk(w, CHUNK_BYTES);
+        self.scan.is_between_segments = true;
+        if self.stop_at.is_none() {
+            self.shorten_offset_index(w);
+        } else {
+            self.on_shortened(w);
+        }
         Ok(())
     }
 

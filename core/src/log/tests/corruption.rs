@@ -2,13 +2,13 @@
 
 use crate::{
     event::OfflineReason,
-    log::{LogEvent, OpenHint},
+    log::{LogConfig, LogEvent, OpenHint},
     storage::{FaultKind, FileOp},
 };
 
 use super::{
     disk::{Disk, Keep},
-    host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
+    host::{FailRule, Host, TOPIC_ID, batch, dir, fresh, small_config},
 };
 
 fn stopped_log() -> (Disk, OpenHint, Vec<u8>) {
@@ -250,21 +250,24 @@ fn unreadable_time_index_is_rebuilt_without_a_gap() {
 fn power_loss_during_an_index_rebuild_leaves_no_gap_in_the_time_index() {
     let mut config = small_config();
     config.segment_bytes = 1 << 20;
-    let mut host = Host::new(config.clone(), fresh());
-    host.open();
-    host.run();
-    for at in 0..40 {
-        host.append(&batch(at)).unwrap();
-    }
-    host.run();
+    let (mut disk, hint) = unclean_log(&config, 40);
     let name = "00000000000000000000.timeindex";
-    let (mut disk, mut hint) = host.stop();
-    hint.clean = false;
     let intact = disk.files(&dir()).remove(name).unwrap();
     disk.overwrite(&dir().join(name), Some(intact[..13].to_vec()));
+    check_power_losses(&disk, &config, hint, None, (name, &intact));
+}
+
+/// Loses power after every operation of a recovery; the next recovery must restore the file.
+fn check_power_losses(
+    disk: &Disk,
+    config: &LogConfig,
+    hint: OpenHint,
+    fail: Option<FailRule>,
+    (name, intact): (&str, &[u8]),
+) {
     for budget in 0.. {
         let mut host = Host::on(disk.clone(), config.clone(), hint);
-        host.budget = budget;
+        (host.budget, host.fail) = (budget, fail.map(|rule| (rule, FaultKind::Io)));
         host.open();
         let is_over = host.run();
         for seed in 0..16 {
@@ -274,9 +277,57 @@ fn power_loss_during_an_index_rebuild_leaves_no_gap_in_the_time_index() {
             assert_eq!(disk.files(&dir())[name], intact, "{budget}, {seed}");
         }
         if is_over {
+            assert_eq!(host.failed, u64::from(fail.is_some()));
             break;
         }
     }
+}
+
+fn unclean_log(config: &LogConfig, batches: i64) -> (Disk, OpenHint) {
+    let mut host = Host::opened(Disk::new(), config.clone(), fresh());
+    for at in 0..batches {
+        host.append(&batch(at)).unwrap();
+        host.run();
+    }
+    let (disk, mut hint) = host.stop();
+    hint.clean = false;
+    (disk, hint)
+}
+
+#[test]
+fn power_loss_after_an_unreadable_offset_index_leaves_no_gap_in_the_time_index() {
+    let mut config = small_config();
+    config.segment_bytes = 1 << 20;
+    // The length of the offset index, and of no other read.
+    let is_offset_index = |op: &FileOp| matches!(op, FileOp::Read { len: 104, .. });
+    let lens =
+        |batches| unclean_log(&config, batches).0.files(&dir())["00000000000000000000.index"].len();
+    let batches = (10..60).find(|batches| lens(*batches) == 104).unwrap();
+    let (disk, hint) = unclean_log(&config, batches);
+    let name = "00000000000000000000.timeindex";
+    let intact = disk.files(&dir()).remove(name).unwrap();
+    check_power_losses(&disk, &config, hint, Some(is_offset_index), (name, &intact));
+}
+
+#[test]
+fn power_loss_after_a_rescan_for_epochs_leaves_no_gap_in_the_time_index() {
+    let mut config = small_config();
+    config.segment_bytes = 4_000;
+    let is_time_index = |name: &String| name.ends_with(".timeindex");
+    let segments = |batches| {
+        unclean_log(&config, batches)
+            .0
+            .files(&dir())
+            .into_keys()
+            .filter(is_time_index)
+            .count()
+    };
+    let rolled = (1..100).find(|batches| segments(*batches) == 2).unwrap();
+    let (mut disk, hint) = unclean_log(&config, rolled + rolled / 2);
+    let mut files = disk.files(&dir()).into_iter();
+    let (name, intact) = files.rfind(|(name, _)| is_time_index(name)).unwrap();
+    disk.overwrite(&dir().join("leader-epoch-checkpoint"), None);
+    check_power_losses(&disk, &config, hint, None, (&name, &intact));
 }
 
 #[test]
