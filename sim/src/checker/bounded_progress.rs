@@ -22,6 +22,8 @@ enum Wait {
     CommitPastFollower(i64),
     /// The follower's log end moves on from this offset.
     Replicate(usize, i64),
+    /// The same for a replica that its leader has not learned of. As in Kafka, the leader rejects its fetches until then.
+    ReplicateToNew(usize, i64),
     /// The leader proposes to drop a follower that stays at this offset.
     Shrink(usize, i64),
     /// A dead broker leaves the ISR.
@@ -119,7 +121,7 @@ fn bound(ghost: &Ghost, node: usize, wait: Wait) -> (u64, &'static str, String) 
             "a follower outside the ISR holds the high watermark for the lag time at most",
             format!("stuck at {offset}"),
         ),
-        Wait::Replicate(follower, end) => (
+        Wait::Replicate(follower, end) | Wait::ReplicateToNew(follower, end) => (
             0,
             "a healthy follower fetches from a healthy leader",
             format!("broker {} is at {end}", follower + 1),
@@ -172,22 +174,7 @@ fn due(
     if !replica.leads {
         return waits;
     }
-    let linked_since = |other: usize| {
-        let follows = ghost
-            .copies(place)
-            .get(&other)
-            .is_some_and(|copy| copy.runs && copy.epoch == replica.leader_epoch);
-        if other == node {
-            health(node).running_since()
-        } else if follows && !ghost.is_offline_on(other, place) && !ghost.is_stranded(other, place)
-        {
-            health(node)
-                .healthy_since()
-                .max(health(other).healthy_since())
-        } else {
-            SimTime::NEVER
-        }
-    };
+    let linked_since = |other| linked_since(ghost, (node, other), place, replica);
     let lags = |other: usize, end: i64| {
         other != node && ghost.log_end(other, place).is_some_and(|own| own < end)
     };
@@ -196,7 +183,13 @@ fn due(
         .iter()
         .filter(|(other, _)| lags(**other, replica.written))
     {
-        waits.push((Wait::Replicate(follower, copy.end), linked_since(follower)));
+        let (since, sets) = (linked_since(follower), &ghost.replica_sets);
+        if sets.was_added_since(follower, place, replica.partition_epoch) {
+            let since = since.max(has_controller_since(ghost, node));
+            waits.push((Wait::ReplicateToNew(follower, copy.end), since));
+        } else {
+            waits.push((Wait::Replicate(follower, copy.end), since));
+        }
         // The leader cannot know what a follower lost after its last fetch.
         let counted = replica
             .follower_ends
@@ -235,7 +228,30 @@ fn due(
     waits
 }
 
-/// Returns since when a node can reach a controller, which it needs for its first commit without a replica.
+/// Returns since when a leader and another replica, which may be the leader itself, can exchange records.
+fn linked_since(
+    ghost: &Ghost,
+    (node, other): (usize, usize),
+    place: Place,
+    leader: &PartitionProbe,
+) -> SimTime {
+    let health = |node| ghost.health.of(node);
+    let follows = ghost
+        .copies(place)
+        .get(&other)
+        .is_some_and(|copy| copy.runs && copy.epoch == leader.leader_epoch);
+    if other == node {
+        health(node).running_since()
+    } else if follows && !ghost.is_offline_on(other, place) && !ghost.is_stranded(other, place) {
+        health(node)
+            .healthy_since()
+            .max(health(other).healthy_since())
+    } else {
+        SimTime::NEVER
+    }
+}
+
+/// Returns since when a node can reach a controller, which it needs after a replica is added or removed.
 fn has_controller_since(ghost: &Ghost, node: usize) -> SimTime {
     let since = |node| ghost.health.of(node).healthy_since();
     let times = (0..ghost.nodes()).map(since);
