@@ -17,8 +17,14 @@ pub(super) fn allow_unclean(scenario: Scenario, seed: u64, topic: u64) -> Scenar
     scenario
 }
 
-/// Adds to the plan of a seed; nothing on half of the seeds. No segment becomes too small for a batch of so many bytes.
-pub(super) fn add(seed: u64, (nodes, lasting_ms): (usize, u64), batch: u64, plan: &mut Plan) {
+/// Adds to the plan of a seed; nothing on half of the seeds. Producers write batches of at most `batch` bytes to the first
+/// `partitions` places.
+pub(super) fn add(
+    seed: u64,
+    (nodes, lasting_ms): (usize, u64),
+    (batch, partitions): (u64, usize),
+    plan: &mut Plan,
+) {
     let mut stream = Streams::new(seed).stream("operator-nemesis");
     if stream.one_in(2) {
         return;
@@ -27,7 +33,7 @@ pub(super) fn add(seed: u64, (nodes, lasting_ms): (usize, u64), batch: u64, plan
         let at = stream.within(1..=lasting_ms);
         match stream.below(7) {
             0 => last_copy_lost(at, &mut stream, plan),
-            1 | 2 => reconfigure(at, batch, &mut stream, plan),
+            1 | 2 => reconfigure(at, (batch, partitions), &mut stream, plan),
             3 => starve(at, stream.index(nodes), &mut stream, plan),
             _ => transfers(at, &mut stream, plan),
         }
@@ -109,7 +115,7 @@ fn starve(at: u64, node: usize, stream: &mut Stream, plan: &mut Plan) {
 }
 
 /// A setting changes that matters while the cluster runs, and often once more soon after.
-fn reconfigure(at: u64, batch: u64, stream: &mut Stream, plan: &mut Plan) {
+fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, plan: &mut Plan) {
     let place = stream.index(4);
     let name = *stream.pick(&[
         "min.insync.replicas",
@@ -120,6 +126,11 @@ fn reconfigure(at: u64, batch: u64, stream: &mut Stream, plan: &mut Plan) {
         "retention.bytes",
         "internal.segment.bytes",
     ]);
+    // A batch that no segment holds is rejected for good, and `batch` does not bound those of coordinators.
+    let place = match name {
+        "internal.segment.bytes" => place % partitions,
+        _ => place,
+    };
     let mut at = at;
     for _ in 0..stream.within(1..=3) {
         let value = match name {

@@ -126,7 +126,8 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     scenario = scenario.property("controller.socket.timeout.ms", "5000");
     scenario = with_timeouts(scenario, stream);
     let mut plan = draw(brokers, lasting_ms, stream);
-    super::beside::add(seed, (brokers, lasting_ms), batch, &mut plan);
+    let writes = (batch, scenario.targets().len());
+    super::beside::add(seed, (brokers, lasting_ms), writes, &mut plan);
     super::beside::wipe(seed, (brokers, lasting_ms), &mut plan);
     super::recreation::add(seed, brokers, lasting_ms, &mut plan);
     super::beside::lag(seed, (brokers, lasting_ms), &mut plan);
@@ -434,6 +435,25 @@ mod tests {
                 assert!(is_allowed || may_be_rejected, "{fault:?}");
             }
         }
+    }
+
+    /// Cluster seed 0xbb15c.
+    #[test]
+    fn segment_size_changes_only_where_the_largest_batch_is_known() {
+        let mut changes = 0;
+        for seed in (0..200).chain([0xbb15c]) {
+            let scenario = cluster_swarm("swarm", "swarm", seed);
+            for fault in &scenario.planned().faults {
+                if let Fault::Ordered { order } = &fault.what
+                    && let crate::plan::Order::Configure { place, name, .. } = order
+                    && name == "internal.segment.bytes"
+                {
+                    assert!(*place < scenario.targets().len(), "{seed:#x}");
+                    changes += 1;
+                }
+            }
+        }
+        assert!(changes > 0);
     }
 
     #[test]
