@@ -13,7 +13,7 @@ use crate::{
     raw::Connection,
 };
 
-/// What every node gets: what makes the defaults of the two equal.
+/// What every node gets: what makes the defaults of the two equal. The cases' fixed timestamps are past retention, so its check never runs.
 const SETTINGS: &str = "\
 process.roles=broker,controller
 controller.listener.names=CONTROLLER
@@ -31,6 +31,8 @@ share.coordinator.state.topic.min.isr=1
 group.share.assignment.interval.ms=0
 group.share.min.record.lock.duration.ms=1000
 log.flush.interval.messages=1
+log.initial.task.delay.ms=86400000
+log.retention.check.interval.ms=86400000
 num.partitions=2
 auto.create.topics.enable=true
 ";
