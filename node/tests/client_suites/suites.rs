@@ -16,12 +16,13 @@ use seedlog_test_support::{
 /// librdkafka's name for a cluster with `auto.create.topics.enable=false`.
 const NO_AUTO_CREATE: &str = "noautocreate";
 
-/// A cluster whose clients must authenticate.
+/// A cluster whose clients must authenticate. A failed login is answered at once: librdkafka's 0142 fails if the client drops its
+/// coordinator while it waits for that response.
 const SASL: &str = "sasl";
 const SASL_BROKER: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
     listener.name.plaintext.sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256\nconnections.max.reauth.ms=10000\n\
     listener.name.plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_client=test;\n\
-    seedlog.scram.initial.users=SCRAM-SHA-256=[name=client,password=test]\n";
+    connection.failed.authentication.delay.ms=0\nseedlog.scram.initial.users=SCRAM-SHA-256=[name=client,password=test]\n";
 const SASL_CLIENT: &str = "security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.username=client\nsasl.password=test\n";
 
 /// A cluster whose clients log in with tokens.
