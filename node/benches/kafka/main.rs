@@ -97,6 +97,11 @@ fn seconds() -> usize {
 }
 
 fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
+    let clusters = if workload.has_baseline {
+        clusters
+    } else {
+        &clusters[..=KAFKA]
+    };
     // The JVM is warm when a round no longer saves a tenth of the CPU time.
     let mut previous = f64::INFINITY;
     for _ in 0..WARM_UP_ROUNDS_MAX {

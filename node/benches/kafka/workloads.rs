@@ -68,6 +68,8 @@ pub(crate) struct Workload {
     pub(crate) brokers: i16,
     pub(crate) partitions: i32,
     pub(crate) uses_tls: bool,
+    /// Whether the released binaries can run it.
+    pub(crate) has_baseline: bool,
     /// Flags of the load generator.
     pub(crate) flags: &'static [&'static str],
     pub(crate) policies: &'static [Policy],
@@ -79,6 +81,7 @@ const BASE: Workload = Workload {
     brokers: 1,
     partitions: 6,
     uses_tls: false,
+    has_baseline: true,
     flags: &[],
     policies: &[NO_FSYNC],
     metrics: &[THROUGHPUT, CPU],
@@ -124,6 +127,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
     },
     Workload {
         name: "Accept in a share group, 100-byte records",
+        has_baseline: false,
         flags: &["-mode=share", "-size=100"],
         policies: &[NO_FSYNC, DEFAULTS],
         metrics: &[THROUGHPUT, CPU_PER_RECORD],
