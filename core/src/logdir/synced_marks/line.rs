@@ -1,23 +1,51 @@
 //! The form of a line: topic id, partition, offset, checksum.
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+
 use crate::ids::{Offset, Uuid};
 
 /// Length of a line, its end included.
 pub(super) const LINE_BYTES: usize = 64;
 /// Bytes of a line that its checksum covers.
 const COVERED_BYTES: usize = 55;
+const PARTITION_END: usize = 33;
+const OFFSET_END: usize = 54;
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// A log by the id of its topic: a topic created anew under an old name has other marks.
 pub(super) type LogId = (Uuid, i32);
 
-/// Writes a line; a blank one for no log.
-pub(super) fn encode(line: &Option<(LogId, Offset)>) -> Vec<u8> {
-    let Some(((topic_id, partition), offset)) = line else {
-        return format!("{:63}\n", "").into_bytes();
+/// Encodes a line; a blank one for no log. It runs before the responses of each group commit leave, so it avoids `format!`.
+pub(super) fn encode(line: &Option<(LogId, Offset)>) -> [u8; LINE_BYTES] {
+    let mut text = [b' '; LINE_BYTES];
+    text[LINE_BYTES - 1] = b'\n';
+    let Some(((topic_id, partition), offset)) = *line else {
+        return text;
     };
-    let covered = format!("{topic_id} {partition:>10} {offset:>20} ");
-    let crc = crc32c::crc32c(covered.as_bytes());
-    format!("{covered}{crc:08x}\n").into_bytes()
+    let (covered, checksum) = text.split_at_mut(COVERED_BYTES);
+    URL_SAFE_NO_PAD
+        .encode_slice(topic_id.0, covered)
+        .expect("a topic id has 22 characters");
+    put_decimal(&mut covered[..PARTITION_END], partition.into());
+    put_decimal(&mut covered[..OFFSET_END], offset);
+    let crc = crc32c::crc32c(covered);
+    for (digit, nibble) in checksum.iter_mut().zip((0..8).rev()) {
+        *digit = DIGITS[((crc >> (4 * nibble)) & 0xf) as usize];
+    }
+    text
+}
+
+/// Right-aligns a number in `field`.
+fn put_decimal(field: &mut [u8], value: i64) {
+    let mut rest = value.unsigned_abs();
+    let start = field.len() - 1 - rest.checked_ilog10().unwrap_or(0) as usize;
+    for digit in field[start..].iter_mut().rev() {
+        *digit = DIGITS[(rest % 10) as usize];
+        rest /= 10;
+    }
+    if value < 0 {
+        field[start - 1] = b'-';
+    }
 }
 
 /// Reads a line; `None` when it is blank or damaged.

@@ -257,11 +257,11 @@ impl SyncedMarks {
         };
         for (first, last) in runs(&std::mem::take(&mut self.dirty)) {
             self.step_lowering(first..=last, Lowering::Wanted, Lowering::Writing);
-            let content: Vec<u8> = self.lines[first..=last].iter().flat_map(encode).collect();
+            let content = Vec::from_iter(self.lines[first..=last].iter().map(encode));
             let write = FileOp::Write {
                 file,
                 at: u64::try_from(first * LINE_BYTES).unwrap_or(u64::MAX),
-                data: WriteData::from_body(Bytes::from(content)),
+                data: WriteData::from_body(Bytes::from(content.into_flattened())),
             };
             self.writing
                 .push((storage.submit(self.owner, write), first, last));

@@ -70,6 +70,22 @@ fn line_is_64_bytes_of_text() {
 }
 
 #[test]
+fn numbers_of_every_length_keep_the_released_layout() {
+    let powers = (0..19).map(|exponent| 10_i64.pow(exponent));
+    let offsets = powers.flat_map(|power| [power - 1, power, -power]);
+    for offset in offsets.chain([i64::MIN, i64::MAX]) {
+        let topic_id = Uuid(i128::from(offset).wrapping_pow(7).to_be_bytes());
+        for partition in [-1, 0, 9, 10, i32::MAX] {
+            let covered = format!("{topic_id} {partition:>10} {offset:>20} ");
+            let expected = format!("{covered}{:08x}\n", crc32c::crc32c(covered.as_bytes()));
+            let line = encode(&Some(((topic_id, partition), offset)));
+            assert_eq!(String::from_utf8_lossy(&line), expected);
+        }
+    }
+    assert_eq!(encode(&None), format!("{:63}\n", "").as_bytes());
+}
+
+#[test]
 fn marks_come_back_and_only_ever_rise() {
     let mut marks = loaded(&two_marks());
     assert_eq!(marks.get(ORDERS, 0), 12);
@@ -103,7 +119,7 @@ fn damaged_byte_takes_its_own_line_and_never_changes_a_mark() {
 
 #[test]
 fn lower_of_two_lines_of_one_log_counts() {
-    let mut file = encode(&Some(((ORDERS, 0), 9)));
+    let mut file = encode(&Some(((ORDERS, 0), 9))).to_vec();
     file.extend(encode(&Some(((ORDERS, 0), 5))));
     file.extend(encode(&Some(((ORDERS, 0), 7))));
     assert_eq!(loaded(&file).get(ORDERS, 0), 5);
