@@ -57,7 +57,7 @@ use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
 use places::{Place, Places};
 use reading::TurnReads;
 use reserve::Reserve;
-use syncing::{Targets, Usual};
+use syncing::{Usual, Waiting};
 use table::Table;
 use workers::{Job, Workers};
 
@@ -79,8 +79,7 @@ pub struct Files {
     usual: Usual,
     /// A folder that the last operation made: it needs no look to know what it holds.
     just_created: Option<FilePath>,
-    /// Syncs that this thread will wait for.
-    waiting: Vec<(OpId, Targets)>,
+    waiting: Waiting,
     reads: TurnReads,
     /// Memory for reads: that of the last one is in the processor's cache, and new memory costs more than the read itself.
     buffers: Buffers,
@@ -135,7 +134,7 @@ impl Files {
             is_alone: false,
             usual: Usual::default(),
             just_created: None,
-            waiting: Vec::new(),
+            waiting: Waiting::default(),
             reads: TurnReads::default(),
             buffers: Buffers::default(),
             locks,
@@ -207,6 +206,9 @@ impl Files {
     /// Performs an operation whose turn it is.
     fn start(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
         let StorageOp { id, op } = op;
+        if op.file().is_some_and(|file| self.waiting.writes_to(file)) {
+            self.write_waiting(completed);
+        }
         if let FileOp::Write { file, data, .. } = &op {
             self.usual.on_write(*file, data.len());
         }
@@ -218,6 +220,10 @@ impl Files {
                 self.write_pending(completed);
                 let result = Err(fault(&Errno::NOSPC.into()));
                 completed.push(Completion { id, result });
+            }
+            FileOp::Write { file, at, data } if self.is_direct(file, &data) => {
+                self.write_pending(completed);
+                self.waiting.push_write(id, file, at, data);
             }
             FileOp::Write { file, at, data } if data.len() <= WAITING_BYTES_MAX => {
                 if !self.pending.continues(file, at, &data) {
@@ -324,6 +330,9 @@ impl Files {
         let handle = self.table.handle(file)?;
         if let Some(entry) = self.table.entry(file) {
             entry.written();
+        }
+        if self.is_direct(file, data) && self.workers.write_direct(&handle, at, &data.body)? {
+            return Ok(());
         }
         let slices = &mut [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)];
         write_all(&handle, at, slices).1

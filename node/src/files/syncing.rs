@@ -2,7 +2,10 @@
 
 use std::{collections::HashSet, fs::File, io, sync::Arc};
 
-use seedlog_core::storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget};
+use seedlog_core::{
+    logdir::files::JOURNAL,
+    storage::{Completion, FileId, FilePath, OpId, OpResult, SyncTarget, WriteData},
+};
 
 use super::{
     Files, descriptors::OpenFile, fault::fault, places::Place, sync_set::SyncSet, table::Access,
@@ -12,7 +15,7 @@ use crate::{shard::READ_BYTES, sys};
 
 /// What a sync makes durable.
 #[derive(Debug, Default)]
-pub(super) struct Targets {
+struct Targets {
     /// Files that are open.
     files: Vec<Arc<OpenFile>>,
     /// Folders, and files that are not open. Workers open them one at a time, wherever they are by then.
@@ -34,6 +37,25 @@ impl Targets {
     }
 }
 
+/// The blocking operations that the event loop performs itself, once the turn's responses are sent.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    syncs: Vec<(OpId, Targets)>,
+    /// A [direct](Files::is_direct) write.
+    write: Option<(OpId, FileId, u64, WriteData)>,
+}
+
+impl Waiting {
+    pub(super) fn push_write(&mut self, id: OpId, file: FileId, at: u64, data: WriteData) {
+        let earlier = self.write.replace((id, file, at, data));
+        assert!(earlier.is_none(), "one direct write waits at a time");
+    }
+
+    pub(super) fn writes_to(&self, file: FileId) -> bool {
+        self.write.as_ref().is_some_and(|write| write.1 == file)
+    }
+}
+
 impl Files {
     /// Returns whether this thread will wait for a sync of what it has written in this turn, and more may still share it: there
     /// is nobody else whom that keeps waiting, and a sync costs more than the write.
@@ -45,16 +67,39 @@ impl Files {
             && self.pending.has_room(READ_BYTES)
     }
 
-    /// Performs the syncs that wait for this thread; `false` when there are none.
+    /// Returns whether a write should bypass the page cache. That blocks, so it suits only a journal record whose fsync this
+    /// thread is about to wait for anyway.
+    pub(super) fn is_direct(&self, file: FileId, data: &WriteData) -> bool {
+        self.is_alone
+            && self.usual.file == Some(file)
+            && self.usual.may_be_next()
+            && data.len() <= ELSEWHERE_BYTES_MAX
+            && data.head.as_slice().is_empty()
+            && self.table.path(file).map(FilePath::relative) == Some(JOURNAL)
+    }
+
+    /// Performs the write that waits for this thread; `false` when there is none.
+    pub(super) fn write_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
+        let Some((id, file, at, data)) = self.waiting.write.take() else {
+            return false;
+        };
+        let result = self.write(file, at, &data).map(|()| OpResult::Done);
+        let result = result.map_err(|error| fault(&error));
+        completed.push(Completion { id, result });
+        true
+    }
+
+    /// Performs the operations that wait for this thread; `false` when there are none.
     pub(crate) fn sync_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
+        let has_written = self.write_waiting(completed);
         let (mut ids, mut all) = (Vec::new(), Targets::default());
-        for (id, targets) in self.waiting.drain(..) {
+        for (id, targets) in self.waiting.syncs.drain(..) {
             ids.push(id);
             all.files.extend(targets.files);
             all.places.extend(targets.places);
         }
         if ids.is_empty() {
-            return false;
+            return has_written;
         }
         let mut seen = HashSet::new();
         all.places.retain(|place| seen.insert(Arc::as_ptr(place)));
@@ -100,7 +145,7 @@ impl Files {
         };
         let is_usual = self.usual.note(only);
         if !self.is_serving || (self.is_alone && is_usual) {
-            self.waiting.push((id, targets));
+            self.waiting.syncs.push((id, targets));
             return None;
         }
         let set = SyncSet::new(id, targets.len());

@@ -116,8 +116,11 @@ impl Table {
 
     /// Finds the log directory of a file that was not removed.
     pub(super) fn log_dir(&self, id: FileId) -> Option<LogDirId> {
-        let path = self.entries.get(&id)?.path.as_ref()?;
-        Some(path.log_dir())
+        self.path(id).map(FilePath::log_dir)
+    }
+
+    pub(super) fn path(&self, id: FileId) -> Option<&FilePath> {
+        self.entries.get(&id)?.path.as_ref()
     }
 
     /// Finds the place of a path in the file system.

@@ -10,7 +10,7 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
@@ -98,6 +98,8 @@ struct Shared {
     wake: Condvar,
     log_dirs: Vec<PathBuf>,
     fsyncs: OnceLock<Histogram>,
+    /// The time of direct writes that the histogram has not counted yet.
+    direct_time: Mutex<Duration>,
     /// The lowest sequence number of the operations for which an fsync has ended lately, or `u64::MAX`.
     progressed: AtomicU64,
     done: UnboundedSender<Done>,
@@ -112,6 +114,7 @@ impl Workers {
                 wake: Condvar::new(),
                 log_dirs,
                 fsyncs: OnceLock::new(),
+                direct_time: Mutex::default(),
                 progressed: AtomicU64::new(u64::MAX),
                 done,
             }),
@@ -120,6 +123,14 @@ impl Workers {
 
     pub(super) fn time_fsyncs(&self, histogram: Histogram) {
         self.shared.fsyncs.get_or_init(|| histogram);
+    }
+
+    /// Runs [`sys::write_direct`] on this thread. It does part of the next fsync's work, so it counts in that one's duration.
+    pub(super) fn write_direct(&self, file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
+        let start = Instant::now();
+        let result = sys::write_direct(file, at, bytes);
+        *locked(&self.shared.direct_time) += start.elapsed();
+        result
     }
 
     pub(super) fn take_fsync_progress(&self) -> Option<u64> {
@@ -301,7 +312,8 @@ impl Shared {
             }
         };
         if let Some((histogram, start)) = timer {
-            histogram.observe(start.elapsed().as_secs_f64());
+            let direct = std::mem::take(&mut *locked(&self.direct_time));
+            histogram.observe((direct + start.elapsed()).as_secs_f64());
         }
         if let Some(done) = done {
             // The receiver is gone only when the shard is; nobody waits then.

@@ -10,8 +10,8 @@ use std::{
 };
 
 use rustix::{
-    fs::{Advice, fadvise, sendfile, syncfs},
-    io::{Errno, ReadWriteFlags, preadv2, retry_on_intr},
+    fs::{Advice, OFlags, fadvise, fcntl_setfl, sendfile, syncfs},
+    io::{Errno, ReadWriteFlags, preadv2, pwrite, retry_on_intr},
     net::{SendAncillaryBuffer, SendFlags, sendmsg},
 };
 
@@ -27,6 +27,24 @@ pub(super) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
         Ok(count) => Ok(count == bytes.len()),
         // Some file systems, such as overlayfs, cannot tell whether a read would block.
         Err(errno) if errno == Errno::AGAIN || is_unsupported(errno) => Ok(false),
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+pub(super) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
+    const ALIGNMENT: usize = 4096;
+    if fcntl_setfl(file, OFlags::DIRECT).is_err() {
+        return Ok(false);
+    }
+    let mut buffer = Vec::<u8>::with_capacity(ALIGNMENT + bytes.len());
+    let start = buffer.as_ptr().align_offset(ALIGNMENT);
+    buffer.resize(start, 0);
+    buffer.extend_from_slice(bytes);
+    let written = retry_on_intr(|| pwrite(file, &buffer[start..], at));
+    fcntl_setfl(file, OFlags::empty())?;
+    match written {
+        Ok(count) => Ok(count == bytes.len()),
+        Err(errno) if is_unsupported(errno) => Ok(false),
         Err(errno) => Err(errno.into()),
     }
 }

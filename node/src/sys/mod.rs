@@ -32,6 +32,12 @@ pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<
     dispatch!(fill_cached(file, at, bytes))
 }
 
+/// Writes whole blocks to the device, past the page cache. They still need an fsync. Returns `false` if the caller must write
+/// them as usual. No other operation on the file may be in flight.
+pub(crate) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
+    dispatch!(write_direct(file, at, bytes))
+}
+
 /// Hints that a file is about to be fsynced. It may leave the page cache.
 pub(crate) fn start_writeback(file: &File) {
     dispatch!(start_writeback(file));

@@ -17,6 +17,10 @@ pub(super) fn fill_cached(_file: &File, _at: u64, _bytes: &mut [u8]) -> io::Resu
     Ok(false)
 }
 
+pub(super) fn write_direct(_file: &File, _at: u64, _bytes: &[u8]) -> io::Result<bool> {
+    Ok(false)
+}
+
 pub(super) fn start_writeback(_file: &File) {}
 
 pub(super) fn write_back(_dir: &Path, _dirty_bytes_max: usize) {}

@@ -20,6 +20,8 @@ enum Call {
     Flush,
     /// A write of the record to the journal.
     JournalWrite,
+    /// The same with `O_DIRECT`, the only use of `pwrite64`.
+    DirectJournalWrite,
     JournalFlush,
     /// A write to a socket.
     Response,
@@ -34,9 +36,10 @@ fn classify(call: &strace::Call) -> Option<Call> {
     let is_journal = call.file().is_some_and(|file| file.ends_with("journal"));
     let has_record = || call.bytes().windows(5).any(|bytes| bytes == b"value");
     match call.name.as_str() {
-        "pwritev" | "pwrite64" | "pwritev2" if is_journal && has_record() => {
-            Some(Call::JournalWrite)
+        "pwrite64" if is_journal && has_record() && call.result() > 0 => {
+            Some(Call::DirectJournalWrite)
         }
+        "pwritev" | "pwritev2" if is_journal && has_record() => Some(Call::JournalWrite),
         "fdatasync" | "fsync" if is_journal => Some(Call::JournalFlush),
         "pwritev" | "pwrite64" | "pwritev2" if is_log => Some(Call::Write),
         "fdatasync" | "fsync" if is_log => Some(Call::Flush),
@@ -76,6 +79,7 @@ const WARM_UP: usize = 2;
 
 pub(crate) fn every_durable_response_follows_an_fsync() {
     let calls = produce_traced(FlushPolicy::Durable, 20);
+    assert!(calls.contains(&Call::DirectJournalWrite), "{calls:?}");
     let mut responses = 0;
     let mut written = false;
     let mut flushed = true;
@@ -83,7 +87,7 @@ pub(crate) fn every_durable_response_follows_an_fsync() {
     for call in calls {
         match call {
             Call::Write => (written, flushed, journaled) = (true, false, false),
-            Call::JournalWrite => journaled = true,
+            Call::JournalWrite | Call::DirectJournalWrite => journaled = true,
             Call::JournalFlush => flushed |= journaled,
             Call::Flush => flushed = true,
             Call::Response if written => {
