@@ -16,7 +16,7 @@ use seedlog_test_support::{
 /// librdkafka's name for a cluster with `auto.create.topics.enable=false`.
 const NO_AUTO_CREATE: &str = "noautocreate";
 
-/// A cluster whose clients must authenticate. A failed login is answered at once: librdkafka's 0142 fails if the client drops its
+/// A cluster whose clients must authenticate. A failed login is rejected at once: librdkafka's 0142 fails if the client drops its
 /// coordinator while it waits for that response.
 const SASL: &str = "sasl";
 const SASL_BROKER: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,INSIDE:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT\n\
