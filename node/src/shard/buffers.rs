@@ -5,6 +5,8 @@
 
 use bytes::BytesMut;
 
+use super::mapped::{MappedFrame, Mappings};
+
 /// Size of an ordinary read buffer.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
@@ -14,6 +16,7 @@ pub(crate) const READ_BYTES: usize = 64 * 1024;
 pub(crate) struct Buffers {
     ordinary: Vec<BytesMut>,
     large: Vec<BytesMut>,
+    mappings: Mappings,
 }
 
 impl Buffers {
@@ -34,6 +37,11 @@ impl Buffers {
         BytesMut::with_capacity(bytes)
     }
 
+    /// See [`Mappings::start`].
+    pub(super) fn map(&self, total: usize, head: &[u8]) -> Option<MappedFrame> {
+        self.mappings.start(total, head)
+    }
+
     /// Takes a buffer back, whatever it holds is dropped.
     pub(crate) fn give(&mut self, mut buffer: BytesMut, bytes: usize) {
         buffer.clear();
@@ -47,6 +55,7 @@ impl Buffers {
     /// Drops large buffers, when nobody has used one for a while.
     pub(crate) fn shrink(&mut self) {
         self.large.clear();
+        self.mappings.clear();
     }
 }
 

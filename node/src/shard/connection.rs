@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll, Waker},
 };
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use seedlog_core::{
     broker::Input,
     ids::ConnectionId,
@@ -298,11 +298,11 @@ impl<M: Machine> Shard<M> {
             room = room.min(SHARE_BYTES);
         }
         let peer = connection.peer;
-        let mut target = connection.inbound.buffer().limit(room);
-        let polled = match &mut connection.tls {
+        let tls = &mut connection.tls;
+        let polled = connection.inbound.fill(room, |mut target| match tls {
             Some(tls) => tls.poll_read(read.as_ref(), context, &mut target),
-            None => pin!(read.read_buf(&mut target)).poll(context),
-        };
+            None => pin!(read.read_buf(target)).poll(context),
+        });
         if polled.is_pending() {
             connection
                 .inbound

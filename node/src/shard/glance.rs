@@ -37,7 +37,7 @@ impl<M: Machine> Shard<M> {
         let seen = rustix::net::recv(connection.write.as_ref(), target, RecvFlags::DONTWAIT);
         // An end or an error is there for the next turn as well.
         let count = seen.map_or(0, |(count, _)| count);
-        inbound.buffer().extend_from_slice(&self.glance[..count]);
+        inbound.fill(count, |target| target.put_slice(&self.glance[..count]));
         if count > 0 {
             connection.active = self.now.instant;
         } else {

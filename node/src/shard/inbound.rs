@@ -1,16 +1,21 @@
 //! From a stream of bytes to frames.
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut, Bytes, BytesMut};
 use seedlog_core::protocol::{
     ApiKey, FRAME_PREFIX_BYTES, FrameError, FrameLimits, FrameStage, frame_len,
 };
 
-use super::buffers::{Buffers, READ_BYTES};
+use super::{
+    buffers::{Buffers, READ_BYTES},
+    mapped::MappedFrame,
+};
 
 /// What a connection has sent and was not yet handed on.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     buffer: BytesMut,
+    /// Replaces `buffer` for one large frame.
+    mapped: Option<MappedFrame>,
     /// How many bytes the buffer was taken for; 0 when it is an exact copy of a few bytes, or nothing.
     lent: usize,
     /// Whether the last frame needed a buffer of its own.
@@ -46,7 +51,7 @@ pub(super) enum Next {
 impl Inbound {
     /// Takes the next frame if it is there and within its limit.
     pub(super) fn next(&mut self, expected: &Expected<'_>) -> Next {
-        let Some((prefix, rest)) = self.buffer.split_first_chunk::<FRAME_PREFIX_BYTES>() else {
+        let Some((prefix, rest)) = self.received().split_first_chunk::<FRAME_PREFIX_BYTES>() else {
             return Next::More {
                 total: FRAME_PREFIX_BYTES,
             };
@@ -63,11 +68,17 @@ impl Inbound {
             Ok(body) => body.saturating_add(FRAME_PREFIX_BYTES),
             Err(error) => return Next::Invalid(error),
         };
-        if self.buffer.len() < total {
+        if self.received().len() < total {
             return Next::More { total };
         }
         self.was_large = total > READ_BYTES;
-        let frame = self.buffer.split_to(total).freeze();
+        let frame = match self.mapped.take() {
+            Some(frame) => {
+                self.lent = 0;
+                Bytes::from_owner(frame)
+            }
+            None => self.buffer.split_to(total).freeze(),
+        };
         Next::Frame(frame.slice(FRAME_PREFIX_BYTES..))
     }
 
@@ -81,7 +92,7 @@ impl Inbound {
         total: usize,
         trusted: bool,
     ) -> usize {
-        let held = self.buffer.len();
+        let held = self.received().len();
         if total <= READ_BYTES {
             let room = self.buffer.capacity() - held;
             let missing = total - held.min(total);
@@ -95,6 +106,16 @@ impl Inbound {
             }
             return self.buffer.capacity() - self.buffer.len();
         }
+        if trusted
+            && self.lent <= READ_BYTES
+            && let Some(frame) = buffers.map(total, &self.buffer)
+        {
+            self.replace(buffers, BytesMut::new(), total);
+            self.mapped = Some(frame);
+        }
+        if self.mapped.is_some() {
+            return total - held;
+        }
         if held == self.buffer.capacity() || self.lent <= READ_BYTES {
             let step = if trusted {
                 total
@@ -106,14 +127,17 @@ impl Inbound {
         (self.buffer.capacity() - self.buffer.len()).min(total - self.buffer.len())
     }
 
-    /// Returns the buffer that reads go to.
-    pub(super) const fn buffer(&mut self) -> &mut BytesMut {
-        &mut self.buffer
+    /// Lets `read` append at most `room` bytes, for which [room was made](Self::make_room).
+    pub(super) fn fill<T>(&mut self, room: usize, read: impl FnOnce(&mut dyn BufMut) -> T) -> T {
+        match &mut self.mapped {
+            Some(frame) => frame.fill(room, read),
+            None => read(&mut (&mut self.buffer).limit(room)),
+        }
     }
 
     /// Gives memory back while nothing more arrives: all of it when no byte is held, most of it when few are.
     pub(super) fn rest(&mut self, buffers: &mut Buffers, scarce: bool) {
-        let held = self.buffer.len();
+        let held = self.received().len();
         if self.lent == 0
             || held
                 > if scarce {
@@ -124,10 +148,7 @@ impl Inbound {
         {
             return;
         }
-        let few = BytesMut::from(&self.buffer[..]);
-        let buffer = std::mem::replace(&mut self.buffer, few);
-        buffers.give(buffer, self.lent);
-        self.lent = 0;
+        self.replace(buffers, BytesMut::from(self.received()), 0);
     }
 
     /// Returns how much memory is held.
@@ -141,23 +162,34 @@ impl Inbound {
 
     /// Returns whether part of a frame has arrived.
     pub(super) fn is_partial(&self) -> bool {
-        !self.buffer.is_empty()
+        !self.received().is_empty()
     }
 
     /// Returns whether the request that is arriving is a Produce.
     pub(super) fn is_produce(&self) -> bool {
-        let body = self.buffer.get(FRAME_PREFIX_BYTES..).unwrap_or_default();
+        let body = self
+            .received()
+            .get(FRAME_PREFIX_BYTES..)
+            .unwrap_or_default();
         body.starts_with(&ApiKey::Produce.key().to_be_bytes())
     }
 
     fn exchange(&mut self, buffers: &mut Buffers, bytes: usize) {
         let mut fresh = buffers.take(bytes);
         fresh.extend_from_slice(&self.buffer);
-        let old = std::mem::replace(&mut self.buffer, fresh);
-        if self.lent > 0 {
+        self.replace(buffers, fresh, bytes.max(READ_BYTES));
+    }
+
+    fn replace(&mut self, buffers: &mut Buffers, buffer: BytesMut, lent: usize) {
+        let old = std::mem::replace(&mut self.buffer, buffer);
+        if self.mapped.take().is_none() && self.lent > 0 {
             buffers.give(old, self.lent);
         }
-        self.lent = bytes.max(READ_BYTES);
+        self.lent = lent;
+    }
+
+    fn received(&self) -> &[u8] {
+        self.mapped.as_ref().map_or(&self.buffer, AsRef::as_ref)
     }
 }
 
@@ -166,3 +198,49 @@ const READ_BYTES_MIN: usize = 16 * 1024;
 
 /// So few bytes are copied to a place of their own while a connection rests.
 const REST_BYTES_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use rand::{RngExt, SeedableRng};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+
+    #[test]
+    fn frames_of_every_size_arrive_whole_through_short_reads_and_pauses() {
+        let mut rng = ChaCha8Rng::seed_from_u64(1);
+        let sizes: [usize; 8] = [
+            20, 65_532, 65_533, 262_139, 262_140, 700_000, 2_097_148, 2_097_149,
+        ];
+        let (mut sent, mut stream) = (Vec::new(), Vec::new());
+        for _ in 0..40 {
+            let mut body = vec![0_u8; sizes[rng.random_range(0..sizes.len())]];
+            // The first two bytes are the API key of Produce.
+            rng.fill(&mut body[2..]);
+            stream.put_u32(body.len() as u32);
+            stream.put_slice(&body);
+            sent.push(body);
+        }
+        let limits = FrameLimits::default();
+        let expected = Expected::Requests(&limits, FrameStage::Established);
+        let (mut inbound, mut buffers) = (Inbound::default(), Buffers::default());
+        let mut stream = &stream[..];
+        for body in sent {
+            let frame = loop {
+                let total = match inbound.next(&expected) {
+                    Next::More { total } => total,
+                    done => break done,
+                };
+                let room = inbound.make_room(&mut buffers, total, rng.random_ratio(9, 10));
+                let count = room.min(stream.len()).min(1 << rng.random_range(0..20));
+                inbound.fill(room, |it| it.put_slice(stream.split_off(..count).unwrap()));
+                if rng.random() {
+                    inbound.rest(&mut buffers, rng.random());
+                }
+            };
+            assert!(frame == Next::Frame(body.into()));
+        }
+        inbound.rest(&mut buffers, false);
+        assert_eq!(inbound.memory(), 0);
+    }
+}

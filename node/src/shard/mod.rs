@@ -35,6 +35,7 @@ mod glance;
 mod inbound;
 mod io_threads;
 mod limits;
+mod mapped;
 mod memory;
 mod monitoring;
 mod outbound;

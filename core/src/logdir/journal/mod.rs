@@ -225,7 +225,15 @@ impl<K: Ord + Copy> Journal<K> {
 
     pub(crate) fn release_all(&mut self) {
         self.is_checkpoint_wanted |= !self.logs.is_empty();
-        self.spare = Bytes::new();
+        self.free_spare();
+    }
+
+    /// Shrinks the buffer first: once glibc has freed a large block, it takes such blocks from the heap, where they stay resident.
+    fn free_spare(&mut self) {
+        let mut spare = Vec::from(take(&mut self.spare).try_into_mut().unwrap_or_default());
+        spare.clear();
+        spare.shrink_to(1);
+        std::hint::black_box(spare);
     }
 
     /// Returns the next logs whose segments a checkpoint needs fsynced. Begins a checkpoint if one is due.
@@ -352,7 +360,10 @@ impl<K: Ord + Copy> Journal<K> {
     fn on_retired(&mut self) -> JournalEvent<K> {
         let checkpoint = self.checkpoint.take().expect("a checkpoint wrote it");
         self.ring.retire(checkpoint.next.1);
-        self.has_gap &= !self.logs.is_empty();
+        if self.logs.is_empty() {
+            self.has_gap = false;
+            self.free_spare();
+        }
         JournalEvent::Retired(checkpoint.logs.into_keys().collect())
     }
 
