@@ -230,19 +230,19 @@ fn due(
 
 /// Returns since when a leader and another replica, which may be the leader itself, can exchange records.
 fn linked_since(
-    ghost: &Ghost,
+    model: &Ghost,
     (node, other): (usize, usize),
     place: Place,
     leader: &PartitionProbe,
 ) -> SimTime {
-    let health = |node| ghost.health.of(node);
-    let follows = ghost
+    let health = |node| model.health.of(node);
+    let follows = model
         .copies(place)
         .get(&other)
         .is_some_and(|copy| copy.runs && copy.epoch == leader.leader_epoch);
     if other == node {
         health(node).running_since()
-    } else if follows && !ghost.is_offline_on(other, place) && !ghost.is_stranded(other, place) {
+    } else if follows && !model.is_offline_on(other, place) && !model.is_stranded(other, place) {
         health(node)
             .healthy_since()
             .max(health(other).healthy_since())

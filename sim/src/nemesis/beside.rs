@@ -18,7 +18,7 @@ pub(super) fn allow_unclean(scenario: Scenario, seed: u64, topic: u64) -> Scenar
 }
 
 /// Adds to the plan of a seed; nothing on half of the seeds. Producers write batches of at most `batch` bytes to the first
-/// `partitions` places.
+/// `partitions` partitions.
 pub(super) fn add(
     seed: u64,
     (nodes, lasting_ms): (usize, u64),
