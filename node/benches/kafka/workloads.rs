@@ -126,7 +126,7 @@ pub(crate) const WORKLOADS: &[Workload] = &[
         ..BASE
     },
     Workload {
-        name: "Accept in a share group, 100-byte records",
+        name: "Accept in a share group",
         has_baseline: false,
         flags: &["-mode=share", "-size=100"],
         policies: &[NO_FSYNC, DEFAULTS],
