@@ -4,7 +4,7 @@
 //! cargo bench -p seedlog --bench kafka [-- WORD...]
 //! ```
 //!
-//! Each word selects the workloads whose name contains it. `SEEDLOG_BENCH_ROUNDS` (default 3) and `SEEDLOG_BENCH_SECONDS` (default 10)
+//! Each word selects the workloads whose name contains it. `SEEDLOG_BENCH_ROUNDS` (default 4) and `SEEDLOG_BENCH_SECONDS` (default 10)
 //! set the effort. `SEEDLOG_BENCH_BASELINE` names an earlier `seedlog` binary to measure as well. It prints a Markdown table and writes `target/kafka-bench/chart.svg`.
 
 #![expect(clippy::unwrap_used, reason = "a benchmark stops at the first error")]
@@ -125,9 +125,12 @@ fn compare(clusters: &[Cluster], workload: &Workload, report: &mut Report) {
     let measure =
         |(side, flush): (usize, Flush)| load::measure(&clusters[side], workload, flush, seconds());
     let mut samples = Vec::new();
-    for _ in 0..setting("SEEDLOG_BENCH_ROUNDS", 3) {
+    for round in 0..setting("SEEDLOG_BENCH_ROUNDS", 4) {
+        // The host's speed drifts, and a virtual machine reuses just-freed memory faster than fresh memory. The two
+        // Seedlog binaries therefore run back to back, and each is first in every other round.
+        subjects
+            .sort_by_key(|&(side, flush)| (flush, side != KAFKA, (side == 0) == (round % 2 == 0)));
         samples.extend(subjects.iter().map(|subject| (*subject, measure(*subject))));
-        subjects.reverse();
     }
     for policy in workload.policies {
         let rounds_of = |wanted| {

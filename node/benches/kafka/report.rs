@@ -31,8 +31,10 @@ impl Report {
         sides: &[Vec<&Sample>],
     ) {
         let of = metric.of;
-        let median =
-            |rounds: &Vec<&Sample>| sorted(rounds.iter().copied().map(of))[rounds.len() / 2];
+        let median = |rounds: &Vec<&Sample>| {
+            let values = sorted(rounds.iter().copied().map(of));
+            values[(values.len() - 1) / 2].midpoint(values[values.len() / 2])
+        };
         let medians: Vec<f64> = sides.iter().map(median).collect();
         let ours = medians[0];
         let digits = if medians.iter().any(|value| *value < 10.0) {
