@@ -109,6 +109,12 @@ impl Coordinators {
         self.shares.shards.on_timeout(now);
     }
 
+    pub(super) fn has_dirty_shards(&self) -> bool {
+        self.groups.has_dirty_shards()
+            || self.transactions.shards.has_dirty_shards()
+            || self.shares.shards.has_dirty_shards()
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.groups
             .deadline()

@@ -4,7 +4,7 @@ use rand_chacha::rand_core::Rng;
 
 use super::{Broker, RAFT, Stage, links::Caller};
 use crate::{
-    cluster::{Cluster, ClusterConfig, ClusterEvent},
+    cluster::{Cluster, ClusterConfig, ClusterEvent, Tracked},
     controller::image::Change,
     event::Event,
     frontend::Frontend,
@@ -39,7 +39,7 @@ impl Broker {
             clean_epoch: logs.clean_epoch().unwrap_or(-1),
             owner: RAFT,
         };
-        let mut cluster = Box::new(Cluster::new(&config));
+        let mut cluster = Tracked::new(Cluster::new(&config));
         cluster.start(self.now, &mut self.storage);
         self.cluster = Some(cluster);
         self.stage = Stage::Joining;

@@ -27,6 +27,7 @@ mod joining;
 mod link_logins;
 mod links;
 mod liveness;
+mod polling;
 mod probe;
 mod routing;
 mod security;
@@ -48,7 +49,7 @@ pub use crate::frontend::CompressedProduce;
 pub use crate::replica_manager::ScrubTotals;
 pub use crate::share::ShareTotals;
 use crate::{
-    cluster::Cluster,
+    cluster::{Cluster, Tracked},
     config::{BrokerSettings, Layers, MemoryBudget, OverrideMap, StaticConfig},
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
@@ -74,7 +75,7 @@ pub struct Broker {
     storage: StorageQueue,
     outputs: VecDeque<Output>,
     stage: Stage,
-    cluster: Option<Box<Cluster>>,
+    cluster: Option<Tracked<Cluster>>,
     links: Links,
     liveness: liveness::Liveness,
     disk: disk_watch::DiskWatch,
@@ -177,8 +178,9 @@ impl Broker {
         if matches!(self.stage, Stage::Failed) {
             return;
         }
+        let is_data_plane = polling::is_data_plane(&input);
         self.route(input);
-        self.settle();
+        self.settle(is_data_plane);
         self.hand_out_storage();
     }
 
@@ -241,34 +243,6 @@ impl Broker {
         probe::hash(self)
     }
 
-    /// Handles whatever machines have to say until all are quiet.
-    fn settle(&mut self) {
-        loop {
-            let mut busy = self.settle_peers();
-            // Before news of topics: whose folder a log has found is known for the topics of now.
-            busy |= self.settle_partitions();
-            busy |= self.settle_cluster();
-            busy |= self.settle_liveness();
-            busy |= self.settle_links();
-            busy |= self.settle_partitions();
-            busy |= self.settle_duties();
-            busy |= self.settle_repairs();
-            // Only now: what a fetch would say of a partition that has just taken records is out of date before.
-            busy |= self.settle_replication();
-            busy |= self.run_requests();
-            busy |= self.settle_coordinator();
-            if !busy || matches!(self.stage, Stage::Failed) {
-                break;
-            }
-        }
-        if matches!(self.stage, Stage::Failed) {
-            return;
-        }
-        let (replicas, mut env) = self.replicas();
-        replicas.end_turn(&mut env);
-        self.step_stopping();
-    }
-
     /// Gives up: says why, once, and does nothing any more.
     fn fail(&mut self, message: String) {
         if matches!(self.stage, Stage::Failed) {
@@ -295,7 +269,7 @@ impl Broker {
         &mut self,
         step: impl FnOnce(&mut Frontend, &mut Services<'_>) -> R,
     ) -> Option<R> {
-        let cluster = self.cluster.as_deref_mut()?;
+        let cluster = self.cluster.as_mut()?;
         let (partitions, log_starts) = self.replicas.for_clients();
         let mut services = Services {
             now: self.now,

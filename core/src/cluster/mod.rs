@@ -20,6 +20,7 @@ mod quorum_wire;
 mod registration;
 mod request;
 mod throttles;
+mod tracked;
 mod voter_probe;
 mod voters;
 mod watch;
@@ -40,6 +41,7 @@ pub(crate) use self::{
     errands::ErrandId,
     quorum::Asked,
     request::ReplyTo,
+    tracked::Tracked,
 };
 use self::{
     errands::{Errands, Purpose},

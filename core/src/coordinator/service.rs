@@ -234,6 +234,10 @@ impl<S: Shard> Coordinator<S> {
         self.runtime.on_completed(completed);
     }
 
+    pub(crate) fn has_dirty_shards(&self) -> bool {
+        self.runtime.has_dirty_shards()
+    }
+
     pub(crate) fn on_metadata(
         &mut self,
         replicas: &ReplicaManager,

@@ -64,6 +64,10 @@ impl Frontend {
         self.local.responses.pop_front()
     }
 
+    pub(super) fn has_local_responses(&self) -> bool {
+        !self.local.responses.is_empty()
+    }
+
     pub(super) fn respond_locally(
         &mut self,
         services: &mut Services<'_>,

@@ -445,6 +445,16 @@ impl Frontend {
         self.evicted.pop()
     }
 
+    /// Returns whether anything is queued for the cluster or the coordinators. It must cover every `poll_*` method.
+    pub(crate) fn has_control_work(&self) -> bool {
+        self.peers.has_requests()
+            || !self.coordinator_requests.is_empty()
+            || !self.evicted.is_empty()
+            || self.has_local_responses()
+            || self.has_verifications()
+            || self.shares.has_work()
+    }
+
     /// Returns the size of the Produce requests that await their response.
     pub(crate) const fn produce_bytes(&self) -> usize {
         self.connections.produce_bytes()

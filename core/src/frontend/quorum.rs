@@ -33,6 +33,10 @@ impl PeerRequests {
         self.new.pop_front()
     }
 
+    pub(super) fn has_requests(&self) -> bool {
+        !self.new.is_empty()
+    }
+
     /// Forgets what a connection asked; answers to it find nobody.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
         self.asked

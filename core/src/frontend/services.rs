@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
     boundary::Output,
-    cluster::Cluster,
+    cluster::{Cluster, Tracked},
     controller::image::{MetadataImage, TopicImage},
     ids::{Epoch, NodeId, TopicName, Uuid},
     logdir::LogStarts,
@@ -24,7 +24,7 @@ pub(crate) struct Services<'a> {
     pub(crate) outputs: &'a mut VecDeque<Output>,
     pub(crate) partitions: &'a mut Partitions,
     pub(crate) log_starts: &'a mut LogStarts<SlotId>,
-    pub(crate) cluster: &'a mut Cluster,
+    pub(crate) cluster: &'a mut Tracked<Cluster>,
     /// Whether consumers are sent to replicas near them: `replica.selector.class`.
     pub(crate) reads_near: bool,
 }

@@ -274,6 +274,10 @@ impl Frontend {
         self.verifications.outbox.pop_front()
     }
 
+    pub(super) fn has_verifications(&self) -> bool {
+        !self.verifications.outbox.is_empty()
+    }
+
     pub(crate) fn on_verified(
         &mut self,
         services: &mut Services<'_>,

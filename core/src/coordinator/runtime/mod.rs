@@ -263,6 +263,10 @@ impl<S: Shard> Runtime<S> {
         }
     }
 
+    pub(super) fn has_dirty_shards(&self) -> bool {
+        !self.dirty.is_empty()
+    }
+
     /// Handles a change that the replica manager has applied; `None` if the image was replaced.
     pub(super) fn on_metadata(
         &mut self,

@@ -297,27 +297,22 @@ impl Partitions {
 
     fn absorb(&mut self, slot: SlotId, effects: Effects, deadline: Option<Instant>) {
         let outcomes = &mut self.outcomes;
-        outcomes.extend(effects.events.into_iter().map(Outcome::Told));
-        outcomes.extend(
-            effects
-                .acknowledged
-                .into_iter()
-                .map(|(token, ack)| Outcome::Acknowledged(token, ack)),
-        );
-        outcomes.extend(
-            effects
-                .reads
-                .into_iter()
-                .map(|(id, read)| Outcome::Read(id, read)),
-        );
-        outcomes.extend(
-            effects
-                .lookups
-                .into_iter()
-                .map(|(id, found)| Outcome::Lookup(id, found)),
-        );
-        let duties = effects.duties.into_iter().map(|duty| (slot, duty));
-        self.duties.extend(duties);
+        // Nearly all of these are empty, and a loop skips that case in far less code than `extend`.
+        for event in effects.events {
+            outcomes.push_back(Outcome::Told(event));
+        }
+        for (token, ack) in effects.acknowledged {
+            outcomes.push_back(Outcome::Acknowledged(token, ack));
+        }
+        for (id, read) in effects.reads {
+            outcomes.push_back(Outcome::Read(id, read));
+        }
+        for (id, found) in effects.lookups {
+            outcomes.push_back(Outcome::Lookup(id, found));
+        }
+        for duty in effects.duties {
+            self.duties.push_back((slot, duty));
+        }
         if effects.opened {
             outcomes.push_back(Outcome::Opened(slot));
         }

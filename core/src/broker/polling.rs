@@ -1,0 +1,99 @@
+//! Polls the broker's state machines after an input, until none has work.
+//!
+//! Most inputs concern only the data plane: the frontend and the partitions. Polling the idle control plane (the cluster, the
+//! failure detector and the coordinators) would add its cache misses to every Produce, so it is skipped until it gets work.
+
+use super::{Broker, Input, RAFT, Stage};
+use crate::{cluster::Tracked, storage::Completion};
+
+/// Returns whether an input reaches the control plane only in the ways that [`Broker::has_control_work`] detects.
+pub(super) fn is_data_plane(input: &Input) -> bool {
+    let is_data = |completion: &Completion| completion.id.owner != RAFT;
+    match input {
+        Input::Frame { connection, .. } => !connection.is_dialled(),
+        Input::Sent { .. } => true,
+        Input::Storage(completion) => is_data(completion),
+        Input::StorageMany(completions) => completions.iter().all(is_data),
+        _ => false,
+    }
+}
+
+impl Broker {
+    pub(super) fn settle(&mut self, is_data_plane: bool) {
+        let mut was_busy = false;
+        while self.poll_once(!is_data_plane || self.has_control_work())
+            && !matches!(self.stage, Stage::Failed)
+        {
+            was_busy = true;
+        }
+        if matches!(self.stage, Stage::Failed) {
+            return;
+        }
+        // Polling dirties the cluster, so the control plane is polled until an input leaves every machine idle.
+        if is_data_plane
+            && !was_busy
+            && let Some(cluster) = &mut self.cluster
+        {
+            cluster.mark_clean();
+        }
+        let (replicas, mut env) = self.replicas();
+        replicas.end_turn(&mut env);
+        self.step_stopping();
+    }
+
+    /// Returns whether any machine had work.
+    fn poll_once(&mut self, polls_control: bool) -> bool {
+        let mut busy = polls_control && self.settle_peers();
+        // Before metadata changes: a log's directory was matched against the current topics.
+        busy |= self.settle_partitions();
+        if polls_control || (busy && self.has_control_work()) {
+            busy |= self.settle_cluster();
+            busy |= self.settle_liveness();
+        }
+        busy |= self.settle_links();
+        busy |= self.settle_partitions();
+        busy |= self.settle_duties();
+        busy |= self.settle_repairs();
+        // After the partitions, or a fetch would carry an outdated offset.
+        busy |= self.settle_replication();
+        busy |= self.run_requests();
+        if polls_control || (busy && self.has_control_work()) {
+            busy |= self.settle_coordinator();
+        }
+        busy
+    }
+
+    fn has_control_work(&self) -> bool {
+        !matches!(self.stage, Stage::Running)
+            || self.is_withdrawn
+            || self.cluster.as_ref().is_none_or(Tracked::is_dirty)
+            || self.frontend.has_control_work()
+            || self.coordinators.has_dirty_shards()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        broker::tests::{CLIENT, Disk, Host, produce_request},
+        protocol::encode_request,
+    };
+
+    #[test]
+    fn produce_skips_the_control_plane_and_other_requests_still_reach_it() {
+        let mut host = Host::start(Disk::default(), 1, &[]);
+        host.create("orders");
+        assert_eq!(host.produce("orders", 1, &["a"]), (0, 0));
+        let request = produce_request("orders", 0, &["b"]);
+        let bytes = encode_request(9, 0, "test", &request).unwrap().slice(4..);
+        let connection = CLIENT;
+        host.broker
+            .handle(host.now, Input::Frame { connection, bytes });
+        assert!(!host.broker.has_control_work());
+        // The host passes no timeout here.
+        host.create("payments");
+        assert_eq!(host.produce("payments", 1, &["c"]), (0, 0));
+        assert_eq!(host.end_offset("orders"), 2);
+    }
+}
