@@ -92,25 +92,15 @@ impl Files {
     /// Performs the operations that wait for this thread; `false` when there are none.
     pub(crate) fn sync_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
         let has_written = self.write_waiting(completed);
-        let (mut ids, mut all) = (Vec::new(), Targets::default());
-        for (id, targets) in self.waiting.syncs.drain(..) {
-            ids.push(id);
-            all.files.extend(targets.files);
-            all.places.extend(targets.places);
-        }
-        if ids.is_empty() {
-            return has_written;
-        }
-        let mut seen = HashSet::new();
-        all.places.retain(|place| seen.insert(Arc::as_ptr(place)));
-        if !self.is_serving && all.files.len() > 1 {
-            all.files.iter().for_each(|file| begin_writing(file));
-        }
-        let set = SyncSet::awaited(all.len());
-        let jobs = all.into_jobs(&set);
-        let result = self.workers.perform_awaited(&set, jobs);
+        let result = match &self.waiting.syncs[..] {
+            [] => return has_written,
+            [(_, Targets { files, places })] if files.len() == 1 && places.is_empty() => {
+                self.workers.sync_inline(&files[0]).map(|()| OpResult::Done)
+            }
+            _ => self.sync_in_parallel(),
+        };
         let result = result.map_err(|error| fault(&error));
-        for id in ids {
+        for (id, _) in self.waiting.syncs.drain(..) {
             let completion = Completion {
                 id,
                 result: result.clone(),
@@ -119,6 +109,23 @@ impl Files {
             completed.push(completion);
         }
         true
+    }
+
+    /// Fsyncs the targets of all waiting syncs, with the help of the workers.
+    fn sync_in_parallel(&mut self) -> io::Result<OpResult> {
+        let mut all = Targets::default();
+        for (_, targets) in &mut self.waiting.syncs {
+            all.files.append(&mut targets.files);
+            all.places.append(&mut targets.places);
+        }
+        let mut seen = HashSet::new();
+        all.places.retain(|place| seen.insert(Arc::as_ptr(place)));
+        if !self.is_serving && all.files.len() > 1 {
+            all.files.iter().for_each(|file| begin_writing(file));
+        }
+        let set = SyncSet::awaited(all.len());
+        let jobs = all.into_jobs(&set);
+        self.workers.perform_awaited(&set, jobs)
     }
 
     /// Starts a sync; `None` unless it ends at once.

@@ -1,7 +1,7 @@
 //! Which file an id names, and which of them are open in the operating system.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fs::File,
     io,
     path::{Path, PathBuf},
@@ -12,6 +12,7 @@ use std::{
     },
 };
 
+use rustc_hash::FxHashMap;
 use seedlog_core::storage::{FileId, FilePath, LogDirId};
 
 use super::{
@@ -25,7 +26,7 @@ use super::{
 #[derive(Debug)]
 pub(crate) struct Table {
     dirs: Vec<PathBuf>,
-    entries: HashMap<FileId, Entry>,
+    entries: FxHashMap<FileId, Entry>,
     /// Ids by path, for renames and removals; several ids may name one path.
     by_path: BTreeMap<FilePath, Vec<FileId>>,
     /// Ids that may hold a descriptor, in the order in which they are considered for closing.
@@ -100,7 +101,7 @@ impl Table {
     pub(crate) fn new(dirs: Vec<PathBuf>, open_max: usize) -> Self {
         Self {
             dirs,
-            entries: HashMap::new(),
+            entries: FxHashMap::default(),
             by_path: BTreeMap::new(),
             ring: VecDeque::new(),
             open: Arc::default(),

@@ -127,10 +127,17 @@ impl Workers {
 
     /// Runs [`sys::write_direct`] on this thread. It does part of the next fsync's work, so it counts in that one's duration.
     pub(super) fn write_direct(&self, file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
-        let start = Instant::now();
+        let start = self.shared.fsyncs.get().map(|_| Instant::now());
         let result = sys::write_direct(file, at, bytes);
-        *locked(&self.shared.direct_time) += start.elapsed();
+        if let Some(start) = start {
+            *locked(&self.shared.direct_time) += start.elapsed();
+        }
         result
+    }
+
+    /// Fsyncs one file on this thread.
+    pub(super) fn sync_inline(&self, file: &OpenFile) -> io::Result<()> {
+        self.shared.time_fsync(|| file.sync_data())
     }
 
     pub(super) fn take_fsync_progress(&self) -> Option<u64> {
@@ -260,6 +267,17 @@ impl Shared {
         }
     }
 
+    fn time_fsync(&self, fsync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        let Some(histogram) = self.fsyncs.get() else {
+            return fsync();
+        };
+        let start = Instant::now();
+        let result = fsync();
+        let direct = std::mem::take(&mut *locked(&self.direct_time));
+        histogram.observe((direct + start.elapsed()).as_secs_f64());
+        result
+    }
+
     fn end_fsync(&self, set: &SyncSet, result: io::Result<()>) -> Option<Done> {
         if let Some(id) = set.id() {
             self.progressed.fetch_min(id.seq, Ordering::Relaxed);
@@ -268,11 +286,9 @@ impl Shared {
     }
 
     fn perform(&self, job: Job) {
-        let histogram = self.fsyncs.get().filter(|_| job.kind() == Kind::Sync);
-        let timer = histogram.map(|histogram| (histogram, Instant::now()));
         let done = match job {
-            Job::SyncFile(set, file) => self.end_fsync(&set, file.sync_data()),
-            Job::SyncPlace(set, place) => self.end_fsync(&set, place.sync()),
+            Job::SyncFile(set, file) => self.end_fsync(&set, self.time_fsync(|| file.sync_data())),
+            Job::SyncPlace(set, place) => self.end_fsync(&set, self.time_fsync(|| place.sync())),
             Job::WriteBack(fsyncs) => {
                 for dir in &self.log_dirs {
                     sys::write_back(
@@ -311,10 +327,6 @@ impl Shared {
                 None
             }
         };
-        if let Some((histogram, start)) = timer {
-            let direct = std::mem::take(&mut *locked(&self.direct_time));
-            histogram.observe((direct + start.elapsed()).as_secs_f64());
-        }
         if let Some(done) = done {
             // The receiver is gone only when the shard is; nobody waits then.
             let _ = self.done.send(done);

@@ -5,10 +5,10 @@
 //! connection is a task of the thread's own event loop that borrows the shard for its turn and never across a suspension.
 
 use std::{
-    cell::RefCell, collections::HashMap, io, net::TcpListener, path::PathBuf, rc::Rc, task::Waker,
-    time::Duration,
+    cell::RefCell, io, net::TcpListener, path::PathBuf, rc::Rc, task::Waker, time::Duration,
 };
 
+use rustc_hash::FxHashMap;
 use seedlog_core::{
     broker::{Input, Output},
     event::Event,
@@ -145,7 +145,7 @@ pub fn serve<M: Machine + 'static>(
             ..limits
         },
         connections_room,
-        connections: HashMap::new(),
+        connections: FxHashMap::default(),
         addresses: addresses::Addresses::default(),
         security,
         handshakes: 0,
@@ -193,7 +193,7 @@ struct Shard<M> {
     limits: Limits,
     /// How many connections there are descriptors for.
     connections_room: usize,
-    connections: HashMap<ConnectionId, Connection>,
+    connections: FxHashMap<ConnectionId, Connection>,
     addresses: addresses::Addresses,
     security: NodeSecurity,
     /// Accepted sockets that are still in their TLS handshake.

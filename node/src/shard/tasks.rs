@@ -13,7 +13,7 @@ use std::{
 
 use seedlog_core::{broker::Input, ids::ConnectionId, time::Instant};
 use tokio::{
-    sync::mpsc::UnboundedReceiver,
+    sync::mpsc::{UnboundedReceiver, unbounded_channel},
     task::spawn_local,
     time::{Sleep, sleep_until},
 };
@@ -57,7 +57,7 @@ pub(super) async fn run<M: Machine + 'static>(
     done: UnboundedReceiver<Done>,
     stop: Stop,
 ) -> io::Result<Exit> {
-    let mut stop = Wishes::listen(stop)?;
+    let mut stop = shutdown_requests(stop)?;
     let mut accepting = Vec::with_capacity(listeners.len());
     for (number, listener) in listeners.into_iter().enumerate() {
         listener.set_nonblocking(true)?;
@@ -127,7 +127,7 @@ enum End {
 
 fn poll_end<M: Machine>(
     shard: &Shared<M>,
-    stop: &mut Wishes,
+    stop: &mut UnboundedReceiver<()>,
     context: &mut Context<'_>,
 ) -> Poll<End> {
     let mut shard = shard.borrow_mut();
@@ -135,7 +135,11 @@ fn poll_end<M: Machine>(
         return Poll::Ready(End::Stopped);
     }
     shard.main = Some(context.waker().clone());
-    stop.poll(context).map(|()| End::Wish)
+    match stop.poll_recv(context) {
+        Poll::Ready(Some(())) => Poll::Ready(End::Wish),
+        // A closed channel is not a request.
+        Poll::Ready(None) | Poll::Pending => Poll::Pending,
+    }
 }
 
 /// Gives the last answers some time to leave.
@@ -148,30 +152,22 @@ async fn drain<M: Machine>(shard: &Shared<M>) {
     }
 }
 
-/// Wishes to stop, whatever they come from.
-enum Wishes {
-    Signals(StopSignals),
-    Channel(UnboundedReceiver<()>),
-}
-
-impl Wishes {
-    fn listen(stop: Stop) -> io::Result<Self> {
-        Ok(match stop {
-            Stop::Signals => Self::Signals(StopSignals::listen()?),
-            Stop::Channel(channel) => Self::Channel(channel),
-        })
-    }
-
-    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        match self {
-            Self::Signals(signals) => signals.poll(context),
-            Self::Channel(channel) => match channel.poll_recv(context) {
-                Poll::Ready(Some(())) => Poll::Ready(()),
-                // Nobody is left who could wish anything.
-                Poll::Ready(None) | Poll::Pending => Poll::Pending,
-            },
+/// Returns the shutdown requests. Signals get their own task, because [`run`] is polled at every wake-up of the thread.
+fn shutdown_requests(stop: Stop) -> io::Result<UnboundedReceiver<()>> {
+    let mut signals = match stop {
+        Stop::Channel(requests) => return Ok(requests),
+        Stop::Signals => StopSignals::listen()?,
+    };
+    let (sender, requests) = unbounded_channel();
+    spawn_local(async move {
+        loop {
+            signals.recv().await;
+            if sender.send(()).is_err() {
+                return;
+            }
         }
-    }
+    });
+    Ok(requests)
 }
 
 /// Feeds the ends of work that blocked.
