@@ -1,6 +1,6 @@
 //! Links to other nodes: which call an answer belongs to, and who is reachable where.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
@@ -94,6 +94,32 @@ impl Links {
         self.peers
             .poll_output()
             .or_else(|| self.coordinators.peers.poll_output())
+    }
+
+    fn drain_outputs(&mut self, now: Instant, outputs: &mut VecDeque<Output>) {
+        while let Some(output) = self.poll_output() {
+            let Some(output) = self.logins.filter(now, output) else {
+                continue;
+            };
+            outputs.push_back(match output {
+                PeerOutput::Dial {
+                    connection,
+                    host,
+                    port,
+                    frame_bytes_max,
+                } => Output::Dial {
+                    connection,
+                    host,
+                    port,
+                    frame_bytes_max,
+                },
+                PeerOutput::Send { connection, frame } => Output::Send {
+                    connection,
+                    frame: Frame::Whole(frame),
+                },
+                PeerOutput::Close { connection } => Output::Close { connection },
+            });
+        }
     }
 
     /// Returns the node and the kind of listener that a connection leads to.
@@ -263,29 +289,8 @@ impl Broker {
                 }
             }
         }
-        while let Some(output) = self.links.poll_output() {
-            let Some(output) = self.links.logins.filter(self.now.instant, output) else {
-                continue;
-            };
-            self.outputs.push_back(match output {
-                PeerOutput::Dial {
-                    connection,
-                    host,
-                    port,
-                    frame_bytes_max,
-                } => Output::Dial {
-                    connection,
-                    host,
-                    port,
-                    frame_bytes_max,
-                },
-                PeerOutput::Send { connection, frame } => Output::Send {
-                    connection,
-                    frame: Frame::Whole(frame),
-                },
-                PeerOutput::Close { connection } => Output::Close { connection },
-            });
-        }
+        self.links
+            .drain_outputs(self.now.instant, &mut self.outputs);
         busy | self.settle_logins()
     }
 }

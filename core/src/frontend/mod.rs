@@ -19,7 +19,7 @@ use crate::{
         DecodeLimits, ErrorCode, FaultAction, Listener, Request, RequestBody, ResponseBody,
         decode_request, encode_response,
     },
-    raft::{Endpoint, PeerReply, PeerRequest, PeerTicket},
+    raft::{Endpoint, PeerReply, PeerTicket},
     replica_manager::{Completed, PartitionChange},
     replication::{Partition, PartitionState, SlotId},
     storage::Frame,
@@ -48,6 +48,7 @@ mod log_dirs;
 mod markers;
 mod metadata;
 mod opening;
+mod outbox;
 mod produce;
 mod producer_ids;
 mod quorum;
@@ -313,10 +314,6 @@ impl Frontend {
         });
     }
 
-    pub(crate) fn poll_coordinator_request(&mut self) -> Option<CoordinatorRequest> {
-        self.coordinator_requests.pop_front()
-    }
-
     pub(crate) fn on_timeout(&mut self, services: &mut Services<'_>) {
         self.end_throttles(services);
         produce::on_timeout(self, services);
@@ -372,11 +369,6 @@ impl Frontend {
     /// Returns whether any connection of a kind may have a request to start.
     pub(crate) fn is_runnable(&self, kind: Listener) -> bool {
         !self.runnable[kind as usize].is_empty()
-    }
-
-    /// Takes the oldest request of a peer in the quorum that the quorum's log has not been asked yet.
-    pub(crate) fn poll_peer_request(&mut self) -> Option<(PeerTicket, PeerRequest)> {
-        self.peers.poll()
     }
 
     /// Answers a peer in the quorum; `leader_at` is where the leader that the reply names listens.
@@ -439,20 +431,6 @@ impl Frontend {
             self.on_closed(connection, outputs);
             self.evicted.push(connection);
         }
-    }
-
-    pub(crate) fn poll_evicted(&mut self) -> Option<ConnectionId> {
-        self.evicted.pop()
-    }
-
-    /// Returns whether anything is queued for the cluster or the coordinators. It must cover every `poll_*` method.
-    pub(crate) fn has_control_work(&self) -> bool {
-        self.peers.has_requests()
-            || !self.coordinator_requests.is_empty()
-            || !self.evicted.is_empty()
-            || self.has_local_responses()
-            || self.has_verifications()
-            || self.shares.has_work()
     }
 
     /// Returns the size of the Produce requests that await their response.
