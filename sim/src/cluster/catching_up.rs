@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use seedlog_core::ids::TopicPartition;
+use seedlog_core::ids::{NodeId, TopicPartition};
 
 use super::{Cluster, Surroundings};
 use crate::node::{PartitionProbe, Probe};
@@ -30,15 +30,7 @@ impl Cluster {
                 Some((node, probe.partitions))
             })
             .collect();
-        let mut leaders: BTreeMap<&TopicPartition, (usize, &PartitionProbe)> = BTreeMap::new();
-        for (node, partitions) in &probes {
-            for led in partitions.iter().filter(|partition| partition.leads) {
-                let newest = leaders.entry(&led.partition).or_insert((*node, led));
-                if newest.1.leader_epoch < led.leader_epoch {
-                    *newest = (*node, led);
-                }
-            }
-        }
+        let leaders = leaders(&probes, |node| self.hosts[node].seat.id);
         let mut rounds: Option<u64> = None;
         for (node, partitions) in &probes {
             let id = self.hosts[*node].seat.id;
@@ -81,6 +73,89 @@ impl Cluster {
     }
 }
 
+/// Returns each partition's leader: its node and its replica.
+///
+/// During a handover the old leader may resign before the new one learns of its election. The elected replica counts then, or the
+/// partition would seem to have no lag.
+fn leaders(
+    probes: &[(usize, Vec<PartitionProbe>)],
+    id_of: impl Fn(usize) -> NodeId,
+) -> BTreeMap<&TopicPartition, (usize, &PartitionProbe)> {
+    let mut replicas: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (node, partitions) in probes {
+        for replica in partitions {
+            let entry = replicas.entry(&replica.partition).or_default();
+            entry.push((*node, replica));
+        }
+    }
+    let leaders = replicas.into_iter().filter_map(|(partition, replicas)| {
+        let (_, newest) = replicas
+            .iter()
+            .max_by_key(|(_, replica)| (replica.leads, replica.leader_epoch))?;
+        let leader = replicas
+            .iter()
+            .find(|(node, replica)| newest.leader == Some(id_of(*node)) && !replica.offline)?;
+        Some((partition, *leader))
+    });
+    leaders.collect()
+}
+
 /// How much a follower asks for, and how much that is where nobody sets it.
 const FETCH_SIZE: &str = "replica.fetch.max.bytes";
 const FETCH_BYTES: usize = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use seedlog_core::ids::{Epoch, TopicName, Uuid};
+
+    use super::*;
+
+    /// Returns the leading node, given the leader epoch and the leader that each node knows.
+    fn leader(views: &[(i32, Option<usize>)]) -> Option<usize> {
+        let id_of = |node| NodeId(i32::try_from(node).unwrap() + 1);
+        let probes = views.iter().enumerate().map(|(node, (epoch, leader))| {
+            let replica = PartitionProbe {
+                partition: TopicPartition {
+                    topic: TopicName::new("orders"),
+                    partition: 0,
+                },
+                topic_id: Uuid::ZERO,
+                place: None,
+                start: 0,
+                end: 10,
+                written: 10,
+                flushed: 10,
+                high_watermark: 10,
+                leader_epoch: Epoch(*epoch),
+                leads: *leader == Some(node),
+                leader: leader.map(id_of),
+                partition_epoch: *epoch,
+                isr: Vec::new(),
+                maximal_isr: Vec::new(),
+                is_isr_changing: false,
+                follower_ends: Vec::new(),
+                epochs: Vec::new(),
+                offline: false,
+                durable: true,
+            };
+            (node, vec![replica])
+        });
+        let probes: Vec<_> = probes.collect();
+        leaders(&probes, id_of).pop_first().map(|(_, led)| led.0)
+    }
+
+    #[test]
+    fn lag_is_measured_at_every_step_of_a_handover() {
+        let (old, new) = ((9, Some(1)), (10, Some(0)));
+        assert_eq!(leader(&[old, old, new]), Some(1));
+        assert_eq!(leader(&[old, new, old]), Some(0), "neither leads");
+        assert_eq!(leader(&[new, old, old]), Some(0), "both lead");
+        assert_eq!(leader(&[new, new, new]), Some(0));
+    }
+
+    #[test]
+    fn partition_without_a_running_leader_gets_no_extra_time() {
+        assert_eq!(leader(&[(9, Some(1)), (10, None)]), None);
+        assert_eq!(leader(&[(10, Some(2)), (10, Some(2))]), None);
+    }
+}
