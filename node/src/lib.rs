@@ -4,24 +4,10 @@
 //! [`shard`] first, the loop that owns a machine and its sockets, then [`files`], which performs its file operations.
 
 pub mod cli;
-pub mod client;
-mod clock;
-pub mod config;
-pub mod embedded;
-pub mod faults;
-pub mod files;
-pub mod logging;
-mod machine;
-mod monitor;
-mod node;
-mod oidc;
-pub mod recording;
-mod resolver;
-pub mod shard;
-mod signals;
-mod sys;
-mod tls;
 
-pub use clock::Clock;
-pub use machine::Machine;
-pub use node::{StartError, run};
+#[doc(inline)]
+pub use seedlog_server::{
+    Clock, Machine, StartError, client, config, embedded, faults, files, logging, recording, run,
+    shard,
+};
+use seedlog_server::{monitor, node, signals, sys, tls};

@@ -204,7 +204,8 @@ fn replaceable_crates_stay_behind_their_module() {
 fn node_never_names_the_simulator() {
     let mut faults = Faults::default();
     for source in sources() {
-        if !source.name.starts_with("node/src/") && source.name != "node/Cargo.toml" {
+        let production = ["node/src/", "node/Cargo.toml", "node/server/"];
+        if !production.iter().any(|path| source.name.starts_with(path)) {
             continue;
         }
         for (line, number) in source.text.lines().zip(1..) {

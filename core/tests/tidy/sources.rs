@@ -36,7 +36,7 @@ impl Source {
 }
 
 pub(crate) fn workspace() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 pub(crate) fn rust_sources() -> impl Iterator<Item = &'static Source> {

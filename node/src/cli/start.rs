@@ -12,7 +12,6 @@ use crate::{
     config::{NodeConfig, SettingsError, ignored_variables},
     logging,
     node::{self, StartError},
-    recording::RecordedBroker,
     shard::{Exit, Stop},
     signals::SignalRelay,
 };
@@ -26,7 +25,7 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
     };
     start_logging();
     if !config.may_become_initial_voter() {
-        return exit_code(node::run(&config, RecordedBroker::new, Stop::Signals));
+        return exit_code(node::run_broker(&config, Stop::Signals, None));
     }
     let relay = match SignalRelay::start() {
         Ok(relay) => relay,
@@ -37,12 +36,7 @@ pub(super) fn run(args: &StartArgs) -> ExitCode {
     };
     while let Some(stop) = relay.subscribe() {
         let (killed, has_resolved) = watch_first_server(config.clone());
-        let ended = node::run_unless_killed(
-            &config,
-            RecordedBroker::new,
-            Stop::Channel(stop),
-            Some(killed),
-        );
+        let ended = node::run_broker(&config, Stop::Channel(stop), Some(killed));
         if !matches!(ended, Ok(Exit::Forced)) || has_resolved.try_recv().is_err() {
             return exit_code(ended);
         }
@@ -92,7 +86,7 @@ pub(super) fn without_environment(mut config: NodeConfig) -> NodeConfig {
 /// Runs a node until it ends.
 pub(super) fn run_node(config: &NodeConfig) -> ExitCode {
     start_logging();
-    exit_code(node::run(config, RecordedBroker::new, Stop::Signals))
+    exit_code(node::run_broker(config, Stop::Signals, None))
 }
 
 fn start_logging() {

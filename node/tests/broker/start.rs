@@ -1,6 +1,7 @@
 //! Starting, stopping, and what the command says.
 
 use std::{
+    fs::{self, File},
     process::{Command, Output, Stdio},
     time::{Duration, Instant},
 };
@@ -26,6 +27,28 @@ fn dev_needs_nothing_but_a_folder() {
     assert_eq!(client.append("quick", b"start").unwrap(), 0);
     assert!(broker.stop().success());
     assert!(dir.path().join("a b/quick-0").is_dir());
+}
+
+/// The server is a crate of another name, which must not show in the released targets.
+#[test]
+fn log_targets_are_module_paths_under_seedlog() {
+    let dir = temp_dir();
+    let log = dir.path().join("log");
+    let mut broker = Process::spawn(
+        Command::new(binary())
+            .args(["dev", "--listen", "127.0.0.1:0"])
+            .current_dir(dir.path())
+            .env("SEEDLOG_LOG", "seedlog::node=info,seedlog::logging=info")
+            .env("SEEDLOG_LOG_FORMAT", "json")
+            .stdout(Stdio::piped())
+            .stderr(File::create(&log).unwrap()),
+    );
+    assert!(broker.ready(Duration::from_secs(60)));
+    assert!(broker.stop().success());
+    let log = fs::read_to_string(log).unwrap();
+    for target in ["seedlog::node", "seedlog::logging"] {
+        assert!(log.contains(&format!(r#""target":"{target}""#)), "{log}");
+    }
 }
 
 #[test]
@@ -82,7 +105,7 @@ fn the_command_says_what_to_do_next() {
     let said = refused(&["start", "--config", file_text]);
     assert!(said.contains("cannot read"), "{said}");
 
-    std::fs::write(&file, "listeners=SSL://localhost:9092\n").unwrap();
+    fs::write(&file, "listeners=SSL://localhost:9092\n").unwrap();
     let said = refused(&["start", "--config", file_text]);
     assert!(said.contains("TLS"), "{said}");
 
@@ -116,7 +139,7 @@ fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
     let dir = temp_dir();
     let data = dir.path().join("kafka-logs");
     let metadata = data.join("__cluster_metadata-0");
-    std::fs::create_dir_all(&metadata).unwrap();
+    fs::create_dir_all(&metadata).unwrap();
     let files = [
         (
             data.join("meta.properties"),
@@ -130,18 +153,18 @@ fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
         (metadata.join("00000000000000000000.log"), "records"),
     ];
     for (path, text) in &files {
-        std::fs::write(path, text).unwrap();
+        fs::write(path, text).unwrap();
     }
     let file = dir.path().join("server.properties");
     let settings = format!(
         "node.id=1\nlisteners=PLAINTEXT://127.0.0.1:0\nlog.dirs={}\n",
         data.display()
     );
-    std::fs::write(&file, settings).unwrap();
+    fs::write(&file, settings).unwrap();
     let said = refused(&["start", "--config", file.to_str().unwrap()]);
     assert!(said.contains("Apache Kafka"), "{said}");
     for (path, text) in &files {
-        assert_eq!(std::fs::read_to_string(path).unwrap(), *text);
+        assert_eq!(fs::read_to_string(path).unwrap(), *text);
     }
 }
 
@@ -149,7 +172,7 @@ fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
 #[test]
 fn folder_that_kafka_has_locked_is_in_use() {
     let dir = temp_dir();
-    let file = std::fs::File::create(dir.path().join(".lock")).unwrap();
+    let file = File::create(dir.path().join(".lock")).unwrap();
     let lock = rustix::fs::FlockOperation::NonBlockingLockExclusive;
     rustix::fs::fcntl_lock(&file, lock).unwrap();
     let data = dir.path().to_str().unwrap();

@@ -33,7 +33,6 @@ use crate::{
     faults::{Registry, Supervisor, http},
     logging, monitor,
     node::{self, Bound, StartError},
-    recording::RecordedBroker,
     shard::{Exit, Stop},
     signals::StopSignals,
 };
@@ -217,7 +216,7 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
         let id = config.node_id.0;
         let run_node: Box<dyn FnOnce() -> Ended + Send> = if faults.is_some() {
             match Supervisor::new(&registry, None, config, sockets) {
-                Ok(supervisor) => Box::new(move || supervisor.run(count, ready)),
+                Ok(supervisor) => Box::new(move || supervisor.run(count, Box::new(ready))),
                 Err(error) => return failed(error),
             }
         } else {
@@ -228,7 +227,7 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
                     nodes_in_process: count,
                     kill: None,
                 };
-                node::run_bound(bound, RecordedBroker::new, ready, Stop::Channel(wishes))
+                node::run_bound_broker(bound, Box::new(ready), Stop::Channel(wishes))
             })
         };
         let run = move || {

@@ -10,7 +10,7 @@ use seedlog_core::{
 };
 
 use super::{NOT_A_LOG_DIR, RecoverArgs, failure, read, remove, replace, scan};
-use crate::{cli::output::print, clock::Clock, files::DirLock, sys};
+use crate::{Clock, cli::output::print, files::DirLock, sys};
 
 pub(super) fn recover(args: &RecoverArgs) -> io::Result<()> {
     let root = &args.log_dir;

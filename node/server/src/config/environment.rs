@@ -1,0 +1,147 @@
+//! `KAFKA_*` variables, as the `apache/kafka` container image reads them.
+
+use std::{collections::BTreeMap, env, path::Path};
+
+use seedlog_core::config::{OverrideMap, parse_properties};
+
+use super::{NodeConfig, Problems, SettingsError, file::read_text, items, misspelt};
+
+const PREFIX: &str = "KAFKA_";
+const SECRETS_DIR: &str = "/etc/kafka/secrets";
+
+/// Variables that name a file in [`SECRETS_DIR`], and the setting that gets its path or, for a password, its content.
+const SECRETS: [(&str, &str); 5] = [
+    ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
+    ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
+    ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
+    ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
+    (
+        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
+        "ssl.truststore.password",
+    ),
+];
+
+fn variables() -> BTreeMap<String, String> {
+    let all = env::vars_os().map(|(name, value)| {
+        (
+            name.to_string_lossy().into_owned(),
+            value.to_string_lossy().into_owned(),
+        )
+    });
+    let mut variables: BTreeMap<_, _> = all.filter(|(name, _)| name.starts_with(PREFIX)).collect();
+    // Kubernetes injects variables for each Service, such as KAFKA_SSL_PORT for one named kafka-ssl.
+    let services = variables
+        .keys()
+        .filter_map(|name| name.strip_suffix("SERVICE_HOST"));
+    let services: Vec<String> = services.map(str::to_owned).collect();
+    variables.retain(|name, _| {
+        let mut rests = services
+            .iter()
+            .filter_map(|service| name.strip_prefix(service));
+        !rests
+            .any(|rest| rest == "PORT" || rest.starts_with("PORT_") || rest.starts_with("SERVICE_"))
+    });
+    variables
+}
+
+fn setting_name(variable: &str) -> String {
+    let name = variable[PREFIX.len()..].to_lowercase().replace('_', ".");
+    name.replace("...", "-").replace("..", "_")
+}
+
+impl NodeConfig {
+    /// Rejects variables that ask for security in a setting which the file leaves out, since a file replaces the environment.
+    #[doc(hidden)]
+    pub fn check_ignored_variables(self) -> Result<Self, SettingsError> {
+        let mut problems = Problems::default();
+        for (variable, value) in variables() {
+            let name = setting_name(&variable);
+            if !self
+                .properties
+                .contains_key(name.trim_start_matches("cfg."))
+                && misspelt::wants_security(&name, &value, &self.properties)
+            {
+                problems.add(format!("{variable} asks for security, but --config makes the node ignore it; move it to the file or unset it"));
+            }
+        }
+        if problems.lines().is_empty() {
+            Ok(self)
+        } else {
+            Err(SettingsError::Refused(problems))
+        }
+    }
+}
+
+/// Names the variables, if any, for a command that does not read them.
+pub fn ignored_variables() -> Option<String> {
+    let names: Vec<String> = variables().into_keys().collect();
+    (!names.is_empty()).then(|| format!("ignoring {}: only `seedlog start` without --config reads settings from the environment", names.join(", ")))
+}
+
+pub(super) fn read(problems: &mut Problems, notes: &mut Vec<String>) -> OverrideMap {
+    let (mut settings, mut secrets) = (OverrideMap::new(), OverrideMap::new());
+    for (variable, value) in variables() {
+        if variable == "KAFKA_VERSION"
+            || variable.ends_with("_OPTS")
+            || variable.contains("_LOG4J_")
+            || variable.contains("_JMX_")
+        {
+            notes.push(format!(
+                "{variable} has no effect: it configures Kafka's Java process"
+            ));
+        } else if let Some((_, name)) = SECRETS.iter().find(|(known, _)| *known == variable) {
+            let path = Path::new(SECRETS_DIR).join(&value);
+            let secret = if name.ends_with(".password") {
+                read_text(&path)
+            } else {
+                Ok(path.display().to_string())
+            };
+            match secret {
+                Ok(secret) => secrets.extend([((*name).to_owned(), secret)]),
+                // The value may be the password itself, by mistake.
+                Err(error) => problems.add(format!(
+                    "{variable} must name a file in {SECRETS_DIR}: {error}"
+                )),
+            }
+        } else {
+            settings.insert(setting_name(&variable), unescape(value));
+        }
+    }
+    settings.append(&mut secrets);
+    if misspelt::find(&settings).any(|name| name.starts_with("cfg.")) {
+        problems.add("KAFKA_CFG_* variables ask for security, but are not read; remove CFG_ from their names");
+    }
+    settings.retain(|name, value| {
+        !(value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners"))
+    });
+    if let Some(listeners) = settings
+        .get("advertised.listeners")
+        .map(|advertised| on_all_interfaces(advertised))
+    {
+        settings.entry("listeners".to_owned()).or_insert(listeners);
+    }
+    if env::var_os("CLUSTER_ID").is_some() {
+        notes.push("CLUSTER_ID has no effect: a new cluster generates its own id".to_owned());
+    }
+    settings
+}
+
+/// The image writes values into a properties file, so escapes apply. A value of several lines, such as a PEM text, is kept.
+fn unescape(value: String) -> String {
+    match <[_; 1]>::try_from(parse_properties(&format!("name={value}"))) {
+        Ok([property]) => property.value,
+        Err(_) => value,
+    }
+}
+
+fn on_all_interfaces(advertised: &str) -> String {
+    let listeners: Vec<String> = items(advertised)
+        .map(
+            |item| match (item.split_once("://"), item.rsplit_once(':')) {
+                (Some((name, _)), Some((_, port))) => format!("{name}://0.0.0.0:{port}"),
+                _ => item.to_owned(),
+            },
+        )
+        .collect();
+    listeners.join(",")
+}

@@ -1,0 +1,91 @@
+//! Combines a properties file or the environment with overrides and config providers.
+
+use std::path::Path;
+
+use seedlog_core::config::OverrideMap;
+
+use super::{NodeConfig, Problems, SettingsError, environment, file, providers};
+
+impl NodeConfig {
+    /// Reads a property file, then overrides of the form `NAME=VALUE`, which win.
+    ///
+    /// # Errors
+    ///
+    /// When the file cannot be read, or settings are rejected.
+    pub fn load(file: &Path, overrides: &[String]) -> Result<Self, SettingsError> {
+        let mut notes = Vec::new();
+        let settings =
+            file::read_properties(file, &mut notes).map_err(|cause| SettingsError::Unreadable {
+                path: file.to_owned(),
+                cause,
+            })?;
+        Self::complete(settings, overrides, Problems::default(), notes)
+    }
+
+    /// Reads `KAFKA_*` variables, then overrides.
+    #[doc(hidden)]
+    pub fn from_environment(overrides: &[String]) -> Result<Self, SettingsError> {
+        let (mut problems, mut notes) = (Problems::default(), Vec::new());
+        let settings = environment::read(&mut problems, &mut notes);
+        if settings.is_empty() && overrides.is_empty() {
+            problems.add(
+                "no configuration: pass --config FILE, set KAFKA_* variables, or run `seedlog dev`",
+            );
+        }
+        Self::complete(settings, overrides, problems, notes)
+    }
+
+    fn complete(
+        mut settings: OverrideMap,
+        overrides: &[String],
+        mut problems: Problems,
+        mut notes: Vec<String>,
+    ) -> Result<Self, SettingsError> {
+        for text in overrides {
+            let (name, value) = text
+                .split_once('=')
+                .ok_or_else(|| SettingsError::Override { text: text.clone() })?;
+            settings.insert(name.trim().to_owned(), value.trim().to_owned());
+        }
+        for (name, value) in &settings {
+            if matches!(
+                value.trim().as_bytes(),
+                [b'"', .., b'"'] | [b'\'', .., b'\'']
+            ) {
+                notes.push(format!("{name}: the quotes are part of the value"));
+            }
+        }
+        let written = log_dir(&settings);
+        providers::resolve(&mut settings, &mut problems, &mut notes);
+        check_misread_log_dir(&written, &log_dir(&settings), &mut problems);
+        if !problems.lines().is_empty() {
+            return Err(SettingsError::Refused(problems));
+        }
+        let mut config = Self::from_settings(settings)?;
+        config.notes.append(&mut notes);
+        Ok(config)
+    }
+}
+
+fn log_dir(settings: &OverrideMap) -> String {
+    let value = settings.get("log.dirs").or_else(|| settings.get("log.dir"));
+    value.map_or("", |value| value.trim()).to_owned()
+}
+
+/// Release 0.1.0 took placeholders literally and garbled Latin-1. Data that it stored under such a path must not be left behind.
+fn check_misread_log_dir(written: &str, resolved: &str, problems: &mut Problems) {
+    let is_used = |dir: &str| Path::new(dir).join("meta.properties").exists();
+    let latin1: Option<Vec<u8>> = written
+        .chars()
+        .map(|character| character.try_into().ok())
+        .collect();
+    let garbled = latin1.as_deref().map(String::from_utf8_lossy);
+    if !is_used(resolved)
+        && let Some(old) = [written]
+            .into_iter()
+            .chain(garbled.as_deref())
+            .find(|dir| is_used(dir))
+    {
+        problems.add(format!("log.dirs: an earlier release stored this node's data in {old}; move that directory to {resolved}"));
+    }
+}

@@ -1,0 +1,468 @@
+//! Stands between a broker and its sockets, and drops or holds frames as the faults demand.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fmt::Debug,
+    mem::take,
+    sync::Arc,
+    thread,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use seedlog_core::{
+    broker::{Broker, CompressedProduce, Input, Output},
+    config::OverrideMap,
+    ids::ConnectionId,
+    protocol::Listener,
+    recording::Call,
+    storage::{Frame, Part},
+    time::{Instant, Now},
+};
+
+use super::{
+    FaultId, Registry,
+    registry::{Hold, Message},
+};
+use crate::{Machine, recording::RecordedBroker};
+
+/// How often a thread checks whether a fault that holds it up has ended.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(POLL_MS);
+const POLL_MS: u64 = 5;
+/// Bounds the requests that are remembered per connection: those with `acks=0` get no response.
+const IN_FLIGHT_MAX: usize = 1024;
+
+/// Sees the client requests that reach a broker.
+pub trait Observer: Debug + Send + Sync {
+    /// Takes a request. Returns a callback if it needs the response too.
+    fn on_request(self: Arc<Self>, broker: i32, listener: u16, frame: &Bytes)
+    -> Option<OnResponse>;
+}
+
+/// Takes the response, and whether it is sent to the client.
+pub type OnResponse = Box<dyn FnOnce(&Frame, bool)>;
+
+pub(super) struct Injector {
+    id: i32,
+    broker: RecordedBroker,
+    registry: Registry,
+    observer: Option<Arc<dyn Observer>>,
+    connections: BTreeMap<ConnectionId, Connection>,
+    /// The connections that hold frames.
+    holding: BTreeSet<ConnectionId>,
+    /// These go to the driver before the broker's next output.
+    outputs: VecDeque<Output>,
+    now: Now,
+    next_poll: Instant,
+    is_killed: bool,
+}
+
+#[derive(Default)]
+struct Connection {
+    /// The listener's position if it was accepted, the peer's port if it was dialled.
+    endpoint: u16,
+    client_id: Vec<u8>,
+    in_flight: VecDeque<InFlight>,
+    /// Frames that the broker has not seen, and the fault that holds the first.
+    inbound: VecDeque<Bytes>,
+    inbound_hold: Option<FaultId>,
+    /// Frames that the driver has not seen, and the fault that holds the first.
+    outbound: VecDeque<(Frame, Option<OnResponse>)>,
+    outbound_hold: Option<FaultId>,
+    is_paused_by_broker: bool,
+}
+
+struct InFlight {
+    correlation_id: i32,
+    api: i16,
+    on_response: Option<OnResponse>,
+}
+
+struct Header<'a> {
+    api: i16,
+    correlation_id: i32,
+    client_id: &'a [u8],
+}
+
+impl<'a> Header<'a> {
+    /// Returns `None` for a malformed frame, and for the request of another broker.
+    fn of_client(frame: &'a [u8]) -> Option<Self> {
+        let ([k0, k1, _, _, c0, c1, c2, c3, l0, l1], rest) = frame.split_first_chunk()?;
+        let client_id = rest.get(..usize::try_from(i16::from_be_bytes([*l0, *l1])).unwrap_or(0))?;
+        let node = client_id.strip_prefix(b"broker-").map(|id| {
+            id.strip_suffix(b"-txn")
+                .or_else(|| id.strip_suffix(b"-monitor"))
+                .unwrap_or(id)
+        });
+        let is_broker = node.is_some_and(|id| id.iter().all(u8::is_ascii_digit));
+        (!is_broker).then_some(Self {
+            api: i16::from_be_bytes([*k0, *k1]),
+            correlation_id: i32::from_be_bytes([*c0, *c1, *c2, *c3]),
+            client_id,
+        })
+    }
+}
+
+fn correlation_id(response: &Frame) -> Option<i32> {
+    let head = match response {
+        Frame::Whole(bytes) => bytes,
+        Frame::Parts(parts) => match parts.first()? {
+            Part::Bytes(bytes) => bytes,
+            Part::File(_) => return None,
+        },
+    };
+    Some(i32::from_be_bytes(*head.get(4..)?.first_chunk()?))
+}
+
+impl Injector {
+    pub(super) fn new(
+        id: i32,
+        broker: RecordedBroker,
+        now: Now,
+        registry: Registry,
+        observer: Option<Arc<dyn Observer>>,
+    ) -> Self {
+        Self {
+            id,
+            broker,
+            registry,
+            observer,
+            connections: BTreeMap::new(),
+            holding: BTreeSet::new(),
+            outputs: VecDeque::new(),
+            now,
+            next_poll: now.instant,
+            is_killed: false,
+        }
+    }
+
+    /// Blocks while the broker is paused, and returns whether it is alive.
+    fn is_alive(&mut self) -> bool {
+        loop {
+            match self.registry.is_paused(self.id) {
+                Some(true) => thread::sleep(POLL_INTERVAL),
+                Some(false) => return true,
+                None => {
+                    self.is_killed = true;
+                    return false;
+                }
+            }
+        }
+    }
+
+    /// Returns whether a frame goes to the broker now. Otherwise it is held or dropped.
+    fn admit(&mut self, id: ConnectionId, frame: &Bytes) -> bool {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return false;
+        };
+        let is_stalled = id.is_dialled() && self.registry.is_stalled(self.id, connection.endpoint);
+        if is_stalled || !connection.inbound.is_empty() {
+            connection.inbound.push_back(frame.clone());
+            self.holding.insert(id);
+            return false;
+        }
+        let Some(header) = Header::of_client(frame).filter(|_| !id.is_dialled()) else {
+            return true;
+        };
+        let hit = self.registry.on_message(&Message {
+            broker: self.id,
+            listener: connection.endpoint,
+            api: header.api,
+            client_id: header.client_id,
+            is_response: false,
+        });
+        match hit {
+            Some((fault, action)) if action.is_hold() => {
+                connection.inbound.push_back(frame.clone());
+                connection.inbound_hold = Some(fault);
+                self.holding.insert(id);
+                self.outputs
+                    .push_back(Output::PauseReading { connection: id });
+            }
+            Some(_) => self.reset(id),
+            None if self.is_alive() => {
+                self.track(id, frame);
+                return true;
+            }
+            None => {}
+        }
+        false
+    }
+
+    /// Remembers a request that the broker is about to handle.
+    fn track(&mut self, id: ConnectionId, frame: &Bytes) {
+        let (Some(connection), Some(header)) =
+            (self.connections.get_mut(&id), Header::of_client(frame))
+        else {
+            return;
+        };
+        header.client_id.clone_into(&mut connection.client_id);
+        if connection.in_flight.len() == IN_FLIGHT_MAX {
+            connection.in_flight.pop_front();
+        }
+        let observer = self.observer.clone();
+        connection.in_flight.push_back(InFlight {
+            correlation_id: header.correlation_id,
+            api: header.api,
+            on_response: observer
+                .and_then(|observer| observer.on_request(self.id, connection.endpoint, frame)),
+        });
+    }
+
+    fn on_send(&mut self, id: ConnectionId, frame: Frame) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        let correlation_id = correlation_id(&frame);
+        let position = connection
+            .in_flight
+            .iter()
+            .position(|request| Some(request.correlation_id) == correlation_id);
+        let request =
+            position.and_then(|position| connection.in_flight.drain(..=position).next_back());
+        let is_queued = !connection.outbound.is_empty();
+        let hit = request.as_ref().filter(|_| !is_queued).and_then(|request| {
+            self.registry.on_message(&Message {
+                broker: self.id,
+                listener: connection.endpoint,
+                api: request.api,
+                client_id: &connection.client_id,
+                is_response: true,
+            })
+        });
+        connection
+            .outbound
+            .push_back((frame, request.and_then(|request| request.on_response)));
+        match hit {
+            Some((fault, action)) if action.is_hold() => connection.outbound_hold = Some(fault),
+            Some(_) => return self.reset(id),
+            None => {}
+        }
+        if is_queued
+            || hit.is_some()
+            || (id.is_dialled() && self.registry.is_stalled(self.id, connection.endpoint))
+        {
+            self.holding.insert(id);
+        } else {
+            self.release_outbound(id);
+        }
+    }
+
+    fn release_outbound(&mut self, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        connection.outbound_hold = None;
+        for (frame, on_response) in connection.outbound.drain(..) {
+            if let Some(on_response) = on_response {
+                on_response(&frame, true);
+            }
+            self.outputs.push_back(Output::Send {
+                connection: id,
+                frame,
+            });
+        }
+    }
+
+    fn release_inbound(&mut self, id: ConnectionId) {
+        let Some(connection) = self.connections.get_mut(&id) else {
+            return;
+        };
+        let was_hit = connection.inbound_hold.take().is_some();
+        if was_hit && !connection.is_paused_by_broker {
+            self.outputs
+                .push_back(Output::ResumeReading { connection: id });
+        }
+        for (index, bytes) in take(&mut connection.inbound).into_iter().enumerate() {
+            // The faults have counted the first already.
+            if was_hit && index == 0 {
+                self.track(id, &bytes);
+            } else if !self.admit(id, &bytes) {
+                continue;
+            }
+            self.broker.handle(
+                self.now,
+                Input::Frame {
+                    connection: id,
+                    bytes,
+                },
+            );
+        }
+    }
+
+    /// Delivers or discards the frames whose faults have ended.
+    fn poll_holds(&mut self) {
+        self.next_poll = self.now.instant.plus_millis(POLL_MS);
+        for id in take(&mut self.holding) {
+            let Some(connection) = self.connections.get(&id) else {
+                continue;
+            };
+            let is_stalled =
+                id.is_dialled() && self.registry.is_stalled(self.id, connection.endpoint);
+            let holds =
+                [connection.inbound_hold, connection.outbound_hold].map(|fault| match fault {
+                    Some(fault) => self.registry.hold(fault),
+                    None if is_stalled => Hold::Keep,
+                    None => Hold::Deliver,
+                });
+            if holds.contains(&Hold::Discard) {
+                self.reset(id);
+                continue;
+            }
+            if holds.contains(&Hold::Keep) {
+                self.holding.insert(id);
+            }
+            if holds[1] == Hold::Deliver {
+                self.release_outbound(id);
+            }
+            if holds[0] == Hold::Deliver {
+                self.release_inbound(id);
+            }
+        }
+    }
+
+    /// Closes a connection for both the broker and the peer.
+    fn reset(&mut self, connection: ConnectionId) {
+        self.remove(connection);
+        self.outputs.push_back(Output::Close { connection });
+        self.broker.handle(self.now, Input::Closed { connection });
+    }
+
+    fn remove(&mut self, id: ConnectionId) {
+        self.holding.remove(&id);
+        let unsent = self.connections.remove(&id).unwrap_or_default().outbound;
+        for (frame, on_response) in unsent {
+            if let Some(on_response) = on_response {
+                on_response(&frame, false);
+            }
+        }
+    }
+
+    fn open(&mut self, id: ConnectionId, endpoint: u16) {
+        self.connections.insert(
+            id,
+            Connection {
+                endpoint,
+                ..Connection::default()
+            },
+        );
+    }
+
+    fn on_output(&mut self, output: Output) {
+        match output {
+            Output::Send { connection, frame } => return self.on_send(connection, frame),
+            Output::Dial {
+                connection, port, ..
+            } => self.open(connection, port),
+            Output::Close { connection } => self.remove(connection),
+            Output::PauseReading { connection } | Output::ResumeReading { connection } => {
+                if let Some(connection) = self.connections.get_mut(&connection) {
+                    connection.is_paused_by_broker = matches!(output, Output::PauseReading { .. });
+                    if connection.inbound_hold.is_some() {
+                        return;
+                    }
+                }
+            }
+            _ => {}
+        }
+        self.outputs.push_back(output);
+    }
+}
+
+impl Machine for Injector {
+    fn handle(&mut self, now: Now, input: Input) {
+        self.now = now;
+        if !self.is_alive() {
+            return;
+        }
+        let is_forwarded = match &input {
+            Input::Connected {
+                connection,
+                listener,
+                ..
+            } => {
+                self.open(*connection, *listener);
+                true
+            }
+            Input::Frame { connection, bytes } => self.admit(*connection, bytes),
+            Input::Closed { connection } => {
+                self.remove(*connection);
+                true
+            }
+            // A held response still needs its segment files.
+            Input::Sent { connection } => self
+                .connections
+                .get(connection)
+                .is_some_and(|it| it.outbound.is_empty()),
+            Input::Timeout => {
+                self.poll_holds();
+                !self.is_killed && self.broker.deadline().is_some_and(|due| due <= now.instant)
+            }
+            _ => true,
+        };
+        if is_forwarded {
+            self.broker.handle(now, input);
+        }
+    }
+
+    fn handle_prevalidated(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        request: CompressedProduce,
+    ) {
+        self.now = now;
+        if self.is_alive() && self.admit(connection, request.frame()) {
+            self.broker.handle_prevalidated(now, connection, request);
+        }
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        while !self.is_killed {
+            if let Some(output) = self.outputs.pop_front() {
+                return Some(output);
+            }
+            let output = self.broker.poll_output()?;
+            self.on_output(output);
+        }
+        None
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let poll = (!self.holding.is_empty()).then_some(self.next_poll);
+        self.broker
+            .deadline()
+            .into_iter()
+            .chain(poll)
+            .min()
+            .filter(|_| !self.is_killed)
+    }
+
+    fn as_broker(&mut self) -> Option<&mut Broker> {
+        self.broker.as_broker()
+    }
+
+    fn update(&mut self, call: Call) {
+        self.broker.update(call);
+    }
+
+    fn pending_produce_bytes(&self) -> usize {
+        self.broker.pending_produce_bytes()
+    }
+
+    fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
+        self.broker.on_peer_certificate(connection, name);
+    }
+
+    fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        self.broker.is_authenticated(connection)
+    }
+
+    fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
+        self.broker.dialled_listener(connection)
+    }
+
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        self.broker.dynamic_tls_settings()
+    }
+}

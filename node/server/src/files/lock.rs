@@ -1,0 +1,183 @@
+//! One process per log directory.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Mutex,
+};
+
+use rustix::{
+    fs::{FlockOperation, fcntl_lock},
+    io::Errno,
+};
+
+use super::workers::locked;
+
+/// Name of the lock file in a log directory; Kafka's own, so that the two keep out of each other's folders.
+pub(crate) const LOCK_FILE: &str = ".lock";
+
+/// A log directory that this process alone uses; released when dropped or when the process ends in any way.
+#[derive(Debug)]
+pub struct DirLock {
+    /// The lock file, if this start created it and has not succeeded yet. A rejected start leaves nothing behind.
+    created: Option<PathBuf>,
+    // Dropped in this order, so that the file is closed before another node opens it.
+    _file: File,
+    _claim: Claim,
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        if let Some(path) = &self.created {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+/// Canonical paths of the log directories in use by this process.
+static CLAIMED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+/// Excludes the other nodes of this process, which an fcntl lock does not. An flock would, but on NFS the two conflict.
+#[derive(Debug)]
+struct Claim(PathBuf);
+
+impl Claim {
+    fn take(dir: &Path) -> io::Result<Option<Self>> {
+        let dir = dir.canonicalize()?;
+        let is_free = locked(&CLAIMED).insert(dir.clone());
+        Ok(is_free.then(|| Self(dir)))
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        locked(&CLAIMED).remove(&self.0);
+    }
+}
+
+/// Why a log directory cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LogDirError {
+    /// The folder cannot be created.
+    #[error("cannot create the log directory {}: {cause}; choose a writable path with log.dirs (--data for seedlog dev)", .dir.display())]
+    Create {
+        /// The folder.
+        dir: PathBuf,
+        /// Why.
+        #[source]
+        cause: io::Error,
+    },
+    /// The lock file cannot be made.
+    #[error("cannot lock the log directory {}: {cause}; this user needs write access to it", .dir.display())]
+    Lock {
+        /// The folder.
+        dir: PathBuf,
+        /// Why.
+        #[source]
+        cause: io::Error,
+    },
+    /// Another process uses the folder.
+    #[error(
+        "the log directory {} is in use by another process; stop that process, or use another directory",
+        .dir.display()
+    )]
+    InUse {
+        /// The folder.
+        dir: PathBuf,
+    },
+}
+
+impl DirLock {
+    /// Creates the folder when it is missing and takes its lock; appends to `unsynced` the folders in which new entries made
+    /// it: the core syncs entries below its log directories, but cannot sync the entry that is one.
+    pub fn take(dir: &Path, unsynced: &mut Vec<PathBuf>) -> Result<Self, LogDirError> {
+        let missing = dir
+            .ancestors()
+            .take_while(|folder| !folder.as_os_str().is_empty() && !folder.exists());
+        unsynced.extend(missing.map(|folder| match folder.parent() {
+            Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
+            _ => PathBuf::from("."),
+        }));
+        super::private::create_dir_all(dir).map_err(|cause| LogDirError::Create {
+            dir: dir.to_owned(),
+            cause,
+        })?;
+        let failed = |cause| LogDirError::Lock {
+            dir: dir.to_owned(),
+            cause,
+        };
+        let in_use = || LogDirError::InUse {
+            dir: dir.to_owned(),
+        };
+        // First, because closing any descriptor of the lock file releases this process's lock.
+        let claim = Claim::take(dir).map_err(failed)?.ok_or_else(in_use)?;
+        let path = dir.join(LOCK_FILE);
+        let is_new = !path.exists();
+        let file = super::private::file_options(&path)
+            .open(&path)
+            .map_err(failed)?;
+        // The kind of lock that Kafka takes.
+        match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            // Its last holder removed the file after this process had opened it.
+            Ok(()) if !is_at(&file, &path) => Err(in_use()),
+            Ok(()) => Ok(Self {
+                created: is_new.then_some(path),
+                _file: file,
+                _claim: claim,
+            }),
+            Err(Errno::AGAIN | Errno::ACCESS) => Err(in_use()),
+            Err(errno) => Err(failed(errno.into())),
+        }
+    }
+
+    /// Keeps the lock file when the lock is released.
+    pub(crate) fn keep_file(&mut self) {
+        self.created = None;
+    }
+}
+
+fn is_at(file: &File, path: &Path) -> bool {
+    matches!((file.metadata(), fs::metadata(path)), (Ok(open), Ok(named)) if open.ino() == named.ino())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_directory_serves_one_holder_at_a_time() {
+        let dir = tempfile::tempdir().unwrap();
+        let nested = dir.path().join("data/a");
+        let mut unsynced = Vec::new();
+        let first = DirLock::take(&nested, &mut unsynced).unwrap();
+        assert_eq!(unsynced, [dir.path().join("data"), dir.path().to_owned()]);
+        unsynced.clear();
+        let refused = DirLock::take(&nested, &mut unsynced).unwrap_err();
+        assert!(matches!(refused, LogDirError::InUse { .. }), "{refused}");
+        drop(first);
+        DirLock::take(&nested, &mut unsynced).unwrap();
+        assert!(unsynced.is_empty(), "nothing was created");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn takes_no_flock_which_would_conflict_with_the_fcntl_lock_on_nfs() {
+        let dir = tempfile::tempdir().unwrap();
+        let _lock = DirLock::take(dir.path(), &mut Vec::new()).unwrap();
+        let file = File::open(dir.path().join(LOCK_FILE)).unwrap();
+        assert!(file.try_lock().is_ok());
+    }
+
+    #[test]
+    fn a_file_in_the_way_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("data");
+        fs::write(&path, b"").unwrap();
+        let refused = DirLock::take(&path, &mut Vec::new()).unwrap_err();
+        assert!(refused.to_string().contains("log.dirs"), "{refused}");
+    }
+}

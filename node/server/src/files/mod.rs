@@ -1,0 +1,376 @@
+//! The file operations of the core, performed on a real file system.
+//!
+//! What does not block is done at once and completes in the same turn: opening, writing to the page cache, reading what the
+//! page cache holds, truncating, renaming, listing. What blocks goes to worker threads: syncs, reads that miss the page cache,
+//! removal of whole folders. Operations on one file keep their order across the two: while a worker reads a file, what would
+//! change the bytes that it reads waits. A sync stands outside that order, as its contract allows: it covers what had completed
+//! before it was submitted, and writes that follow do not wait for it.
+//!
+//! Where there is nobody to keep waiting the thread itself waits for syncs, which saves two wake-ups of a thread in each: before
+//! the node serves anybody, and while only one connection is in use and one file is synced again and again, whose next answer
+//! needs the sync anyway. All that are due at the end of a turn are done beside each other.
+
+use std::{
+    io::{self, IoSlice},
+    path::PathBuf,
+    sync::Arc,
+};
+
+use prometheus_client::metrics::histogram::Histogram;
+use rustix::io::Errno;
+use seedlog_core::storage::{
+    Completion, FileId, FileOp, FilePath, OpId, OpResult, StorageOp, WriteData,
+};
+use tokio::sync::mpsc::UnboundedSender;
+
+mod creator;
+mod descriptors;
+mod fault;
+mod folders;
+mod lock;
+mod order;
+mod pending;
+mod places;
+#[doc(hidden)]
+pub mod private;
+mod queue;
+mod range;
+mod reading;
+mod reserve;
+mod sync_set;
+mod syncing;
+mod table;
+mod workers;
+
+#[doc(hidden)]
+pub use fault::fault;
+pub use lock::LogDirError;
+pub(crate) use {
+    creator::Ticket,
+    descriptors::{OpenFile, descriptors_share},
+    range::OpenRange,
+    reserve::Space,
+    workers::Done,
+};
+
+use crate::shard::Buffers;
+#[doc(hidden)]
+pub use lock::DirLock;
+use pending::{PendingWrites, WAITING_BYTES_MAX, write_all};
+use places::{Place, Places};
+use reading::TurnReads;
+use reserve::Reserve;
+use syncing::{Usual, Waiting};
+use table::Table;
+use workers::{Job, Workers};
+
+/// All files of this process's log directories.
+#[derive(Debug)]
+pub struct Files {
+    table: Table,
+    places: Places,
+    workers: Workers,
+    /// `None` if its thread could not start; the event loop then creates files itself.
+    creator: Option<creator::Creator>,
+    pending: PendingWrites,
+    reserve: Reserve,
+    above: FoldersAbove,
+    /// Whether clients are served.
+    is_serving: bool,
+    /// Whether at most one connection is in use.
+    is_alone: bool,
+    usual: Usual,
+    /// A folder that the last operation made: it needs no look to know what it holds.
+    just_created: Option<FilePath>,
+    waiting: Waiting,
+    reads: TurnReads,
+    /// Memory for reads: that of the last one is in the processor's cache, and new memory costs more than the read itself.
+    buffers: Buffers,
+    locks: Vec<DirLock>,
+}
+
+/// Folders above the log directories that got new entries at the start. Every sync covers them until one that did has succeeded:
+/// a file is only as durable as the path that leads to it.
+#[derive(Debug, Default)]
+struct FoldersAbove {
+    unsynced: Vec<Arc<Place>>,
+    syncs: Vec<OpId>,
+}
+
+impl FoldersAbove {
+    fn on_done(&mut self, completion: &Completion) {
+        if self.syncs.contains(&completion.id) && completion.result.is_ok() {
+            *self = Self::default();
+        }
+    }
+}
+
+impl Files {
+    /// Locks the log directories, creating missing ones, and holds at most `open_max` files open while it can.
+    ///
+    /// Results of work that blocks arrive at `done` and go back in by [`on_done`](Self::on_done).
+    pub(crate) fn open(
+        dirs: &[PathBuf],
+        open_max: usize,
+        done: UnboundedSender<Done>,
+    ) -> Result<Self, LogDirError> {
+        let mut unsynced = Vec::new();
+        let mut locks = Vec::with_capacity(dirs.len());
+        for dir in dirs {
+            locks.push(DirLock::take(dir, &mut unsynced)?);
+        }
+        let above = FoldersAbove {
+            unsynced: unsynced.into_iter().map(Place::new).collect(),
+            syncs: Vec::new(),
+        };
+        let workers = Workers::new(dirs.to_vec(), done.clone());
+        workers.start_few();
+        Ok(Self {
+            table: Table::new(dirs.to_vec(), open_max),
+            places: Places::default(),
+            workers,
+            creator: creator::Creator::start(done).ok(),
+            pending: PendingWrites::default(),
+            reserve: Reserve::default(),
+            above,
+            is_serving: false,
+            is_alone: false,
+            usual: Usual::default(),
+            just_created: None,
+            waiting: Waiting::default(),
+            reads: TurnReads::default(),
+            buffers: Buffers::default(),
+            locks,
+        })
+    }
+
+    /// Drops memory that no read has needed for a while.
+    pub(crate) fn shrink(&mut self) {
+        self.buffers.shrink();
+    }
+
+    /// Closes files that were not used for a minute. To be called every second.
+    pub(crate) fn close_unused(&mut self) {
+        self.table.close_unused();
+    }
+
+    /// Returns whether an id was opened and not closed.
+    pub(crate) fn has_file(&mut self, file: FileId) -> bool {
+        self.table.entry(file).is_some()
+    }
+
+    pub(crate) const fn is_serving(&self) -> bool {
+        self.is_serving
+    }
+
+    /// Has the next write of records ask how full the disk is. To be called every second or so.
+    pub(crate) const fn ask_for_space(&mut self) {
+        self.reserve.ask_again();
+    }
+
+    /// Measures the volume of the log directory.
+    pub(crate) fn volume(&self) -> Option<Space> {
+        Space::of(self.table.dirs().first()?)
+    }
+
+    /// Records the duration of every fsync from now on.
+    pub(crate) fn time_fsyncs(&self, histogram: Histogram) {
+        self.workers.time_fsyncs(histogram);
+    }
+
+    /// Returns the sequence number of the oldest operation for which an fsync has ended since the last call.
+    pub(crate) fn take_fsync_progress(&self) -> Option<u64> {
+        self.workers.take_fsync_progress()
+    }
+
+    /// Notes that clients depend on this thread from now on.
+    pub(crate) fn begin_service(&mut self) {
+        self.locks.iter_mut().for_each(DirLock::keep_file);
+        self.is_serving = true;
+    }
+
+    /// Notes whether at most one connection is in use, which nothing but its own requests can hold up.
+    pub(crate) const fn be_alone(&mut self, is_alone: bool) {
+        self.is_alone = is_alone;
+    }
+
+    /// Performs an operation, or hands it to a worker; what completes at once is appended to `completed`. A write may wait for
+    /// others until [`write_pending`](Self::write_pending).
+    pub(crate) fn submit(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
+        if let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
+            && entry.order.holds_back(&op.op)
+        {
+            entry.order.wait(op);
+            return;
+        }
+        self.start(op, completed);
+    }
+
+    /// Performs an operation whose turn it is.
+    fn start(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
+        let StorageOp { id, op } = op;
+        if op.file().is_some_and(|file| self.waiting.writes_to(file)) {
+            self.write_waiting(completed);
+        }
+        if let FileOp::Write { file, data, .. } = &op {
+            self.usual.on_write(*file, data.len());
+        }
+        match op {
+            FileOp::Write { file, ref data, .. }
+                if data.leaves_reserve && !self.has_room(file, data.len()) =>
+            {
+                // What was written to the file before ends before.
+                self.write_pending(completed);
+                let result = Err(fault(&Errno::NOSPC.into()));
+                completed.push(Completion { id, result });
+            }
+            FileOp::Write { file, at, data } if self.is_direct(file, &data) => {
+                self.write_pending(completed);
+                self.waiting.push_write(id, file, at, data);
+            }
+            FileOp::Write { file, at, data } if data.len() <= WAITING_BYTES_MAX => {
+                if !self.pending.continues(file, at, &data) {
+                    self.write_pending(completed);
+                }
+                self.pending.push(id, file, at, data);
+            }
+            op => {
+                // Whatever follows a write, on its file or not, finds it done.
+                self.write_pending(completed);
+                if let Some(result) = self.perform(id, op) {
+                    let result = result.map_err(|error| fault(&error));
+                    completed.push(Completion { id, result });
+                }
+            }
+        }
+    }
+
+    /// Performs writes that wait; their completions are appended.
+    pub(crate) fn write_pending(&mut self, completed: &mut Vec<Completion>) {
+        self.with_pending(|pending, file| pending.perform(file, completed));
+    }
+
+    /// Performs writes that wait, and keeps their completions until [`write_pending`](Self::write_pending).
+    pub(crate) fn write_early(&mut self) {
+        self.with_pending(PendingWrites::perform_early);
+    }
+
+    fn with_pending(&mut self, act: impl FnOnce(&mut PendingWrites, io::Result<&OpenFile>)) {
+        let Some(file) = self.pending.file() else {
+            return;
+        };
+        let handle = self.table.handle(file);
+        if let Some(entry) = self.table.entry(file) {
+            entry.written();
+        }
+        let handle = handle
+            .as_deref()
+            .map_err(|error| match error.raw_os_error() {
+                Some(code) => io::Error::from_raw_os_error(code),
+                None => error.kind().into(),
+            });
+        act(&mut self.pending, handle);
+    }
+
+    /// Notes that a worker ended an operation: its completion is appended, then those of operations that waited for it.
+    pub(crate) fn on_done(
+        &mut self,
+        completion: Completion,
+        file: Option<FileId>,
+        completed: &mut Vec<Completion>,
+    ) {
+        self.above.on_done(&completion);
+        completed.push(completion);
+        let Some(file) = file else { return };
+        if let Some(entry) = self.table.entry(file) {
+            entry.order.end_read();
+        }
+        while let Some(entry) = self.table.entry(file)
+            && let Some(op) = entry.order.take_free()
+        {
+            self.start(op, completed);
+        }
+        self.write_pending(completed);
+    }
+
+    /// Performs an operation; `None` when a worker does.
+    fn perform(&mut self, id: OpId, op: FileOp) -> Option<io::Result<OpResult>> {
+        let done = |()| OpResult::Done;
+        if !matches!(op, FileOp::List { .. }) {
+            self.just_created = None;
+        }
+        Some(match op {
+            FileOp::List { dir } => self.list(&dir).map(OpResult::Listing),
+            FileOp::CreateDir { dir } => self.create_dir(&dir).map(done),
+            FileOp::Open { file, path, create } => self
+                .table
+                .open(file, path, create)
+                .map(|len| OpResult::Opened { len }),
+            FileOp::Write { file, at, data } => self.write(file, at, &data).map(done),
+            FileOp::Read { file, at, len } => return self.read(id, file, at, len),
+            FileOp::Truncate { file, len } => self.truncate(file, len).map(done),
+            FileOp::Sync { files, dirs } => return self.sync(id, &files, &dirs),
+            FileOp::Rename { from, to } => self.rename(&from, &to).map(done),
+            FileOp::Remove { path } => self.remove(&path).map(done),
+            FileOp::RemoveDir { dir } => return self.remove_dir(id, &dir),
+            FileOp::Close { file } => {
+                if let Some(removed) = self.table.close(file) {
+                    self.workers.submit([Job::LetGo(removed)]);
+                }
+                Ok(OpResult::Done)
+            }
+        })
+    }
+
+    /// Returns whether records may take so many bytes more of the disk on which a file is.
+    fn has_room(&mut self, file: FileId, bytes: usize) -> bool {
+        let table = &self.table;
+        self.reserve
+            .admits(bytes, table.dirs(), || table.log_dir(file))
+    }
+
+    fn write(&mut self, file: FileId, at: u64, data: &WriteData) -> io::Result<()> {
+        let handle = self.table.handle(file)?;
+        if let Some(entry) = self.table.entry(file) {
+            entry.written();
+        }
+        if self.is_direct(file, data) && self.workers.write_direct(&handle, at, &data.body)? {
+            return Ok(());
+        }
+        let slices = &mut [IoSlice::new(data.head.as_slice()), IoSlice::new(&data.body)];
+        write_all(&handle, at, slices).1
+    }
+
+    fn truncate(&mut self, file: FileId, len: u64) -> io::Result<()> {
+        let handle = self.table.handle(file)?;
+        if let Some(entry) = self.table.entry(file) {
+            if entry.is_new && len == 0 {
+                return Ok(());
+            }
+            entry.is_new = false;
+            entry.dirty = true;
+            entry.cuts.cut(len);
+        }
+        handle.set_len(len)
+    }
+}
+
+/// Returns the one file that an operation works on, if its order among others matters.
+const fn file_of(op: &FileOp) -> Option<FileId> {
+    match op {
+        FileOp::Write { file, .. }
+        | FileOp::Read { file, .. }
+        | FileOp::Truncate { file, .. }
+        | FileOp::Close { file } => Some(*file),
+        FileOp::List { .. }
+        | FileOp::CreateDir { .. }
+        | FileOp::Open { .. }
+        | FileOp::Sync { .. }
+        | FileOp::Rename { .. }
+        | FileOp::Remove { .. }
+        | FileOp::RemoveDir { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests;

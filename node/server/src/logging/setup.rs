@@ -1,0 +1,64 @@
+//! The log format and the panic hook of a process.
+
+use std::io::IsTerminal;
+
+use tracing_subscriber::{
+    EnvFilter,
+    filter::LevelFilter,
+    fmt::{
+        format::Writer,
+        time::{FormatTime, SystemTime},
+    },
+};
+
+/// Makes a panic end the process: a task that is gone while the others go on is a broker that is up and does not serve, and nobody
+/// would start it again.
+pub fn end_on_panic() {
+    let say = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        say(panic);
+        std::process::abort();
+    }));
+}
+
+/// Starts logging as the environment asks: `SEEDLOG_LOG` chooses levels (`info`, `debug`, `seedlog::shard=trace`),
+/// `SEEDLOG_LOG_FORMAT=json` a form for machines.
+pub fn start() {
+    start_with(SystemTime);
+}
+
+/// Like [`start`], with a function that writes each line's time.
+pub fn start_with_clock(clock: fn(&mut Writer<'_>) -> std::fmt::Result) {
+    start_with(clock);
+}
+
+fn start_with(clock: impl FormatTime + Send + Sync + 'static) {
+    let filter = EnvFilter::builder()
+        .with_env_var("SEEDLOG_LOG")
+        .with_default_directive(LevelFilter::INFO.into())
+        .from_env_lossy();
+    // A line that cannot be written, on a full disk for example, is lost; to complain of that would panic.
+    let logs = tracing_subscriber::fmt()
+        .with_timer(clock)
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .log_internal_errors(false);
+    let as_json = std::env::var_os("SEEDLOG_LOG_FORMAT").is_some_and(|format| format == "json");
+    let started = if as_json {
+        logs.json().flatten_event(true).try_init()
+    } else {
+        let colours = std::io::stderr().is_terminal();
+        logs.with_ansi(colours).with_target(false).try_init()
+    };
+    if let Err(error) = started {
+        eprintln!("seedlog: logging is already initialised: {error}");
+    }
+}
+
+/// Turns `seedlog_server::MODULE` into `seedlog::MODULE`, which has `LEN` bytes.
+pub(crate) const fn without_crate_suffix<const LEN: usize>(path: &str) -> [u8; LEN] {
+    const NAME: &[u8] = b"seedlog";
+    let mut bytes = *path.as_bytes().last_chunk().expect("the path is longer");
+    bytes.split_at_mut(NAME.len()).0.copy_from_slice(NAME);
+    bytes
+}

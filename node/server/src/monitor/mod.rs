@@ -1,0 +1,102 @@
+//! Log lines, metrics, health checks and the status page.
+//!
+//! The event loop only counts and copies. HTTP, lag queries and rendering run on a separate thread.
+
+mod event_log;
+mod exposition;
+mod health;
+mod http;
+mod lag;
+mod meters;
+mod page;
+
+use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
+
+use seedlog_core::{broker::Status, event::Event, ids::ConnectionId, time::Instant};
+use tokio::sync::{mpsc, oneshot};
+
+pub use self::event_log::expect_outage;
+use self::{
+    event_log::EventLog,
+    meters::{Meters, Recorder},
+};
+use crate::{client::ClientSecurity, files::Space};
+
+/// The event loop's side of monitoring. The default neither logs nor records.
+#[derive(Debug, Default)]
+pub(crate) struct Monitor {
+    log: Option<EventLog>,
+    pub(crate) recorder: Option<Recorder>,
+    pub(crate) queries: Option<mpsc::Receiver<Query>>,
+}
+
+/// A request from the HTTP thread to the event loop.
+#[derive(Debug)]
+pub(crate) enum Query {
+    Ready(oneshot::Sender<bool>),
+    Snapshot(oneshot::Sender<Snapshot>),
+}
+
+/// The node at one moment.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) status: Status,
+    pub(crate) connections: usize,
+    pub(crate) longest_turn: Duration,
+    pub(crate) volume: Option<Space>,
+}
+
+impl Monitor {
+    pub(crate) fn logging() -> Self {
+        Self {
+            log: Some(EventLog::default()),
+            ..Self::default()
+        }
+    }
+
+    /// Records metrics, and serves HTTP on a thread that ends with the event loop.
+    pub(crate) fn serve(
+        &mut self,
+        listener: TcpListener,
+        security: ClientSecurity,
+    ) -> io::Result<JoinHandle<()>> {
+        let meters = Arc::new(Meters::new());
+        let (queries, thread) = http::spawn(listener, Arc::clone(&meters), security)?;
+        self.queries = Some(queries);
+        self.recorder = Some(Recorder::new(meters));
+        Ok(thread)
+    }
+
+    pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
+        let kind = event_log::kind(event);
+        if let (Some(recorder), Some(kind)) = (&self.recorder, kind) {
+            recorder.on_event(kind);
+        }
+        if event_log::is_expected(event) {
+            return;
+        }
+        if self
+            .log
+            .as_mut()
+            .is_some_and(|log| kind.is_none_or(|kind| log.admit(now, kind)))
+        {
+            crate::logging::log(event);
+        }
+    }
+
+    /// Call this about once a second.
+    pub(crate) fn tick(&mut self, now: Instant, is_open: impl Fn(ConnectionId) -> bool) {
+        if let Some(log) = &mut self.log {
+            log.summarize(now);
+        }
+        if let Some(recorder) = &mut self.recorder {
+            recorder.tick(now, is_open);
+        }
+    }
+
+    pub(crate) fn on_turn(&mut self, took: Duration) {
+        if let Some(recorder) = &mut self.recorder {
+            recorder.on_turn(took);
+        }
+    }
+}

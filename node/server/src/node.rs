@@ -1,0 +1,236 @@
+//! A node from its settings to its end.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    net::TcpListener,
+};
+
+use seedlog_core::{
+    broker::{BrokerConfig, Identity},
+    event::Event,
+    ids::Uuid,
+    time::Now,
+};
+
+use crate::{
+    clock::Clock,
+    config::{BindError, NodeConfig},
+    files::{LogDirError, Space, descriptors_share},
+    logging,
+    machine::Machine,
+    monitor::Monitor,
+    recording::RecordedBroker,
+    shard::{Exit, Ground, Observer, Stop, serve},
+};
+
+/// Why a node did not start.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// A listener's address cannot be bound.
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    /// A log directory cannot be used.
+    #[error(transparent)]
+    LogDir(#[from] LogDirError),
+    /// The system has no randomness.
+    #[error("cannot read random bytes from the system: {0}")]
+    Random(#[source] io::Error),
+    /// The event loop cannot run.
+    #[error("cannot start the event loop: {0}")]
+    Loop(#[source] io::Error),
+}
+
+/// Runs a node with the machine that `make` builds, until it ends.
+///
+/// Prints one line, `ready bootstrap=HOST:PORT`, to standard output when clients can connect; `ready controller=HOST:PORT` for a
+/// node that serves none, when it has joined its quorum.
+///
+/// # Errors
+///
+/// When the node cannot start.
+pub fn run<M: Machine + 'static>(
+    config: &NodeConfig,
+    make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
+    stop: Stop,
+) -> Result<Exit, StartError> {
+    run_unless_killed(config, make, stop, None)
+}
+
+/// Like [`run`] for a broker, with [`Bound::kill`].
+///
+/// The command line calls only functions without type parameters, since it would compile a generic event loop unoptimised.
+pub fn run_broker(
+    config: &NodeConfig,
+    stop: Stop,
+    kill: Option<tokio::sync::oneshot::Receiver<()>>,
+) -> Result<Exit, StartError> {
+    run_unless_killed(config, RecordedBroker::new, stop, kill)
+}
+
+/// Like [`run_broker`], on sockets that are already bound. Calls `ready` in place of printing a line.
+pub fn run_bound_broker(
+    bound: Bound<'_>,
+    ready: Box<dyn FnOnce()>,
+    stop: Stop,
+) -> Result<Exit, StartError> {
+    run_bound(bound, RecordedBroker::new, ready, stop)
+}
+
+fn run_unless_killed<M: Machine + 'static>(
+    config: &NodeConfig,
+    make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
+    stop: Stop,
+    kill: Option<tokio::sync::oneshot::Receiver<()>>,
+) -> Result<Exit, StartError> {
+    for note in &config.notes {
+        tracing::warn!("{}", logging::escaped(note));
+    }
+    let sockets = config.bind()?;
+    let line = match bootstrap(&config.broker_config(&sockets)) {
+        (true, address) => format!("ready bootstrap={address}\n"),
+        (false, address) => format!("ready controller={address}\n"),
+    };
+    let bound = Bound {
+        config,
+        sockets,
+        nodes_in_process: 1,
+        kill,
+    };
+    run_bound(bound, make, move || print(&line), stop)
+}
+
+/// A node whose sockets are bound.
+#[derive(Debug)]
+pub struct Bound<'a> {
+    pub config: &'a NodeConfig,
+    pub sockets: Vec<TcpListener>,
+    /// How many nodes share what the system lets one process have.
+    pub nodes_in_process: usize,
+    /// Ends the node at once when its sender is dropped.
+    pub kill: Option<tokio::sync::oneshot::Receiver<()>>,
+}
+
+/// Runs a node on its sockets until it ends; `ready` is called once, when it serves.
+pub(crate) fn run_bound<M: Machine + 'static>(
+    bound: Bound<'_>,
+    make: impl FnOnce(BrokerConfig, Identity, Now) -> M,
+    ready: impl FnOnce() + 'static,
+    stop: Stop,
+) -> Result<Exit, StartError> {
+    let clock = Clock::start();
+    let Bound {
+        config,
+        sockets,
+        nodes_in_process,
+        kill,
+    } = bound;
+    let mut broker_config = config.broker_config(&sockets);
+    let mut ground = Ground::prepare_beside(&config.log_dirs, sockets, nodes_in_process)?;
+    ground.security = config.security.clone();
+    ground.threads = config.network_threads;
+    ground.kill = kill;
+    let volume = config.log_dirs.first().and_then(|dir| Space::of(dir));
+    limit_journal(
+        &mut broker_config,
+        descriptors_share(nodes_in_process),
+        volume,
+    );
+    let identity = draw_identity().map_err(StartError::Random)?;
+    tracing::info!(
+        node = broker_config.node_id.0,
+        incarnation = %identity.incarnation,
+        log_dirs = ?config.log_dirs,
+        "starting"
+    );
+    ground.monitor = Monitor::logging();
+    let http = config
+        .bind_http()?
+        .map(|listener| {
+            ground
+                .monitor
+                .serve(listener, config.inter_broker_security())
+        })
+        .transpose()
+        .map_err(StartError::Loop)?;
+    let machine = make(broker_config, identity, clock.now());
+    let exit = serve(
+        ground,
+        config.limits.clone(),
+        clock,
+        machine,
+        observer(ready),
+        stop,
+    );
+    if let Some(thread) = http {
+        // The port must be free before an embedded node restarts.
+        let _ = thread.join();
+    }
+    exit.map_err(StartError::Loop)
+}
+
+/// Lowers the journal's defaults on a small machine.
+fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Space>) {
+    // Unsynced segments must stay open, because the kernel may forget the write-back error of a closed file. A segment has three
+    // files, and a checkpoint in progress holds as many partitions again.
+    let partitions = (files_max as u64 / 6).max(1);
+    // Retention cannot free the journal's space.
+    let bytes = volume.map_or(u64::MAX, |volume| volume.size / 32);
+    for (name, default, limit) in [
+        ("seedlog.journal.max.partitions", 1024, partitions),
+        ("seedlog.journal.bytes", 64 << 20, bytes),
+    ] {
+        if limit < default {
+            let setting = config.properties.entry(name.to_owned());
+            setting.or_insert_with(|| limit.to_string());
+        }
+    }
+}
+
+/// Returns whether a node serves clients, and where those whom it serves connect.
+pub fn bootstrap(config: &BrokerConfig) -> (bool, String) {
+    let mut listeners = config.listeners.iter();
+    let first = listeners.find(|listener| !listener.is_controller());
+    let address = first.or_else(|| config.listeners.first()).map(|listener| {
+        match &listener.advertised_host {
+            host if host.contains(':') => format!("[{host}]:{}", listener.advertised_port),
+            host => format!("{host}:{}", listener.advertised_port),
+        }
+    });
+    (first.is_some(), address.unwrap_or_default())
+}
+
+/// Reports once that the node is ready.
+fn observer(ready: impl FnOnce() + 'static) -> Observer {
+    let mut ready = Some(ready);
+    Box::new(move |event| {
+        if *event == Event::Ready
+            && let Some(ready) = ready.take()
+        {
+            ready();
+        }
+    })
+}
+
+/// Prints a line for whoever started the process. It may not listen; what runs goes on all the same.
+pub fn print(line: &str) {
+    let mut output = io::stdout().lock();
+    let _ = output
+        .write_all(line.as_bytes())
+        .and_then(|()| output.flush());
+}
+
+/// Draws what this incarnation of the node is known by, and the seed of its one generator.
+fn draw_identity() -> io::Result<Identity> {
+    let mut bytes = [0; 48];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    let mut incarnation = [0; 16];
+    let mut seed = [0; 32];
+    incarnation.copy_from_slice(&bytes[..16]);
+    seed.copy_from_slice(&bytes[16..]);
+    Ok(Identity {
+        incarnation: Uuid::from_random(incarnation),
+        seed,
+    })
+}

@@ -1,0 +1,153 @@
+//! Records what a broker is given, so that `seedlog replay` can run it again. [`seedlog_core::recording`] has the format.
+
+mod files;
+#[doc(hidden)]
+pub mod panics;
+mod writer;
+
+use std::{collections::VecDeque, fmt, sync::Arc};
+
+use seedlog_core::{
+    broker::{Broker, BrokerConfig, CompressedProduce, Identity, Input, Output},
+    config::OverrideMap,
+    ids::ConnectionId,
+    protocol::Listener,
+    recording::{Call, Digest, Entry},
+    time::{Instant, Now},
+};
+
+#[doc(hidden)]
+pub use self::files::BUILD_ID;
+use self::{files::Settings, writer::Recorder};
+use crate::{Machine, oidc::KeySet};
+
+/// A broker that records its inputs if `seedlog.record.dir` is set. Pass [`Self::new`] to [`run`](crate::run).
+///
+/// A change through [`Machine::as_broker`] is not recorded.
+pub struct RecordedBroker {
+    broker: Broker,
+    recorder: Option<Recorder>,
+    digest: Digest,
+    /// Those that the digest covers and the driver has not taken.
+    outputs: VecDeque<Output>,
+}
+
+impl fmt::Debug for RecordedBroker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.broker.fmt(f)
+    }
+}
+
+impl RecordedBroker {
+    /// Like [`Broker::new`]. If the recording cannot start, it logs a warning and runs without.
+    #[must_use]
+    pub fn new(config: BrokerConfig, identity: Identity, now: Now) -> Self {
+        let mut recorder = Settings::of(&config)
+            .and_then(|settings| Recorder::start(&settings, config.node_id, now.wall));
+        recorder.take_if(|it| {
+            !it.append(|buffer| {
+                Entry::Start(Box::new(config.clone()), identity, now).encode(buffer)
+            })
+        });
+        let broker = Broker::new(config, identity, now);
+        let mut machine = Self {
+            broker,
+            recorder,
+            digest: Digest::default(),
+            outputs: VecDeque::new(),
+        };
+        machine.record_outputs();
+        machine
+    }
+
+    /// Every change of the broker goes through here.
+    fn call(&mut self, call: Call) {
+        self.recorder
+            .take_if(|recorder| !recorder.append(|buffer| call.encode(buffer)));
+        apply(&mut self.broker, call);
+        self.record_outputs();
+    }
+
+    fn record_outputs(&mut self) {
+        self.recorder.take_if(|recorder| {
+            while let Some(output) = self.broker.poll_output() {
+                self.digest.add(&output);
+                self.outputs.push_back(output);
+            }
+            !recorder.append(|buffer| Entry::Digest(self.digest.value()).encode(buffer))
+        });
+    }
+}
+
+/// Makes a call, for both a running node and a replay.
+#[doc(hidden)]
+pub fn apply(broker: &mut Broker, call: Call) {
+    match call {
+        Call::Input(now, input) => broker.handle(now, input),
+        Call::Prevalidated(now, connection, request) => {
+            broker.handle_prevalidated(now, connection, request)
+        }
+        Call::PeerCertificate(connection, name) => broker.on_peer_certificate(connection, &name),
+        Call::Volume(total_bytes, usable_bytes) => broker.set_volume(total_bytes, usable_bytes),
+        Call::FsyncProgress(oldest_seq) => broker.on_fsync_progress(oldest_seq),
+        Call::TokenKeys(now, listener, keys) => {
+            if let Ok(keys) = KeySet::parse(&keys) {
+                broker.set_token_keys(now, listener, Arc::new(keys));
+            }
+        }
+        _ => unreachable!("the node knows every call of its core"),
+    }
+}
+
+impl Machine for RecordedBroker {
+    fn handle(&mut self, now: Now, input: Input) {
+        self.call(Call::Input(now, input));
+    }
+
+    fn handle_prevalidated(
+        &mut self,
+        now: Now,
+        connection: ConnectionId,
+        request: CompressedProduce,
+    ) {
+        self.call(Call::Prevalidated(now, connection, request));
+    }
+
+    fn on_peer_certificate(&mut self, connection: ConnectionId, name: &str) {
+        self.call(Call::PeerCertificate(connection, name.to_owned()));
+    }
+
+    fn update(&mut self, call: Call) {
+        self.call(call);
+    }
+
+    fn as_broker(&mut self) -> Option<&mut Broker> {
+        Some(&mut self.broker)
+    }
+
+    fn poll_output(&mut self) -> Option<Output> {
+        self.outputs
+            .pop_front()
+            .or_else(|| self.broker.poll_output())
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        self.broker.deadline()
+    }
+
+    fn pending_produce_bytes(&self) -> usize {
+        self.broker.pending_produce_bytes()
+    }
+
+    fn is_authenticated(&self, connection: ConnectionId) -> bool {
+        self.broker.is_authenticated(connection)
+    }
+
+    fn dialled_listener(&self, connection: ConnectionId) -> Option<Listener> {
+        self.broker.dialled_listener(connection)
+    }
+
+    fn dynamic_tls_settings(&self) -> OverrideMap {
+        self.broker.dynamic_tls_settings()
+    }
+}

@@ -1,0 +1,67 @@
+//! The system calls that only Linux has, each with a POSIX replacement.
+//!
+//! `SEEDLOG_PORTABLE_IO=1` selects the replacements on Linux too, so that they can be tested there.
+
+#[cfg(target_os = "linux")]
+mod linux;
+mod posix;
+
+use std::{
+    fs::File,
+    io::{self, IoSlice},
+    os::fd::AsFd,
+    path::Path,
+};
+
+/// Calls the implementation for this system.
+macro_rules! dispatch {
+    ($function:ident $arguments:tt) => {{
+        #[cfg(target_os = "linux")]
+        if linux::is_enabled() {
+            return linux::$function $arguments;
+        }
+        posix::$function $arguments
+    }};
+}
+
+/// Fills a buffer from the page cache. Returns `false` if the read could block or the file is shorter.
+pub(crate) fn fill_cached(file: &File, at: u64, bytes: &mut [u8]) -> io::Result<bool> {
+    if bytes.is_empty() {
+        return Ok(true);
+    }
+    dispatch!(fill_cached(file, at, bytes))
+}
+
+/// Writes whole blocks to the device, past the page cache. They still need an fsync. Returns `false` if the caller must write
+/// them as usual. No other operation on the file may be in flight.
+pub(crate) fn write_direct(file: &File, at: u64, bytes: &[u8]) -> io::Result<bool> {
+    dispatch!(write_direct(file, at, bytes))
+}
+
+/// Hints that a file is about to be fsynced. It may leave the page cache.
+pub(crate) fn start_writeback(file: &File) {
+    dispatch!(start_writeback(file));
+}
+
+/// Writes the dirty pages of a directory's file system, unless the machine has more than `dirty_bytes_max`. This only makes the
+/// fsyncs that follow cheaper: durability and error reporting still rest on them.
+pub(crate) fn write_back(dir: &Path, dirty_bytes_max: usize) {
+    dispatch!(write_back(dir, dirty_bytes_max));
+}
+
+/// Writes to a socket. `more` hints that the rest of the message follows at once.
+pub(crate) fn send(socket: &impl AsFd, slices: &[IoSlice<'_>], more: bool) -> io::Result<usize> {
+    dispatch!(send(socket.as_fd(), slices, more))
+}
+
+/// Writes up to `len` cached bytes of a file to a socket. Returns 0 at the end of the file.
+pub(crate) fn send_file(socket: &impl AsFd, file: &File, at: u64, len: usize) -> io::Result<usize> {
+    dispatch!(send_file(socket.as_fd(), file, at, len))
+}
+
+/// Returns bytes from the system's secure random number generator.
+pub fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(io::Error::other)?;
+    Ok(bytes)
+}

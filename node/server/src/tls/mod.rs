@@ -1,0 +1,17 @@
+//! TLS with rustls, configured by Kafka's `ssl.*` properties.
+
+mod configs;
+mod contexts;
+mod legacy_keys;
+mod principal;
+mod stores;
+mod stream;
+mod trust;
+mod verifier;
+
+pub use self::stream::is_rejection;
+pub(crate) use self::{
+    contexts::{Acceptor, Connector, NodeSecurity},
+    stores::SETTINGS,
+    stream::{RECORDS_BYTES_MAX, Tls, rejection},
+};
