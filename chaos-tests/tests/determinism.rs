@@ -95,6 +95,7 @@ fn digest_is_a_function_of_the_seed() {
 
 /// The same of several brokers, with all faults between them.
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn digest_of_a_cluster_is_a_function_of_the_seed() {
     compare(Family::Cluster);
 }

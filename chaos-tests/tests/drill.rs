@@ -117,6 +117,7 @@ fn b46_recovery_without_a_sync_is_found() {
 
 /// Damage in the middle is no torn tail.
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn b47_damage_cut_like_a_torn_tail_is_found() {
     drill(Planted::B47);
 }
@@ -165,6 +166,7 @@ fn b27_commit_by_counting_old_copies_is_found() {
 
 /// A folder is a topic's if it bears the topic's id, whatever its name.
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn b77_log_taken_for_that_of_a_topic_by_its_name_is_found() {
     drill_several(Planted::B77);
 }
@@ -215,6 +217,7 @@ fn b72_expiry_in_a_live_group_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn b73_commit_acknowledged_at_append_is_found() {
     look_for(Family::Cluster, Clients::Applications, Planted::B73, 0);
 }
@@ -230,6 +233,7 @@ fn b78_renumbered_batch_is_found() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn b180_expired_lock_that_archives_is_found() {
     look_for(Family::Single, Clients::ShareGroup, Planted::B180, 18);
 }

@@ -316,6 +316,7 @@ async fn copy(client: Client, id: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn cooperative_members_copy_exactly_once_under_random_faults() {
     let simulation = Simulation::new().topic("in", 5).topic("out", 1).seeds(3);
     simulation.check(async |sim| {

@@ -315,6 +315,7 @@ fn outlasted_timeouts(simulation: Simulation) -> BTreeSet<&'static str> {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn random_faults_outlast_every_timeout_within_20_seeds() {
     let names = TIMEOUTS.map(|(name, _)| name);
     assert_eq!(outlasted_timeouts(small().seeds(20)), names.into());

@@ -59,11 +59,13 @@ fn early_commit_is_found_within_20_seeds_and_replays() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn double_count_is_found_within_20_seeds_and_replays() {
     assert_found_and_replayed("counter::buggy_form", &["the total is wrong"]);
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn zombie_write_is_found_within_20_seeds_and_replays() {
     assert_found_and_replayed(
         "zombie::buggy_form",
@@ -72,6 +74,7 @@ fn zombie_write_is_found_within_20_seeds_and_replays() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn cache_kept_across_a_rebalance_is_found_within_20_seeds_and_replays() {
     assert_found_and_replayed(
         "cache::buggy_form",
@@ -80,6 +83,7 @@ fn cache_kept_across_a_rebalance_is_found_within_20_seeds_and_replays() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn retry_after_maybe_written_is_found_within_20_seeds_and_replays() {
     assert_found_and_replayed(
         "retry::buggy_form",

@@ -285,6 +285,7 @@ fn name_changes_hands_again_and_again_while_old_files_are_still_on_their_way_out
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn old_log_is_put_aside_whatever_operation_the_machine_dies_at() {
     let mut machine = with_old_topic();
     machine.delete();

@@ -60,6 +60,7 @@ fn opened_without_recovery(host: &Host) -> usize {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn logs_open_and_close_in_batches_and_none_is_left_out() {
     let mut host = opening_all();
     host.release_reads();

@@ -105,6 +105,7 @@ fn nothing_committed_is_lost_by_a_crash_at_any_operation() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn nothing_committed_is_lost_by_a_crash_of_a_restart_at_any_operation() {
     for (first, second) in [
         (End::Kill, End::Power),
@@ -202,6 +203,7 @@ fn leader_that_does_not_wait_for_its_vote_leaves_a_log_ahead_of_it() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn first_vote_that_was_not_fsynced_is_never_taken_for_corruption() {
     for failing in 1..30 {
         for ops in 0..50 {
@@ -241,6 +243,7 @@ fn force(world: &mut World) {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn forced_quorum_survives_a_crash_at_any_operation_of_its_start_and_can_be_forced_again() {
     for (seed, crash) in (0..9).zip(ENDS.into_iter().cycle()) {
         for ops in 0.. {

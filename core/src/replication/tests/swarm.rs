@@ -40,6 +40,7 @@ fn durable_copies_survive_crashes_and_power_losses() {
 }
 
 #[test]
+#[ignore = "slow: .ci/long slow-tests"]
 fn replicated_copies_survive_crashes_of_processes() {
     swarm(1_000..1_060, FlushRule::Replicated);
 }
