@@ -180,6 +180,9 @@ pub struct DevArgs {
     /// A broker setting; repeatable
     #[arg(long = "override", value_name = "NAME=VALUE", value_parser = dev::setting)]
     overrides: Vec<(String, String)>,
+    /// Shut down when standard input closes, so that the brokers do not outlive a parent process that holds a pipe to it
+    #[arg(long)]
+    stop_on_stdin_close: bool,
 }
 
 /// Options of `seedlog start`.

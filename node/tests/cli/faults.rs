@@ -131,6 +131,32 @@ fn faults_are_injected_counted_and_healed_over_http() {
 }
 
 #[test]
+fn dev_shuts_down_cleanly_when_stdin_closes() {
+    for options in ["", " --brokers 3 --faults 127.0.0.1:0"] {
+        let data = temp_dir();
+        let mut dev = seedlog(&format!(
+            "dev --listen 127.0.0.1:0 --stop-on-stdin-close{options}"
+        ));
+        dev.current_dir(data.path()).stderr(Stdio::null());
+        let mut dev = Running(
+            dev.stdin(Stdio::piped())
+                .stdout(Stdio::piped())
+                .spawn()
+                .unwrap(),
+        );
+        let lines = dev.lines().take(if options.is_empty() { 1 } else { 2 });
+        let (_, bootstrap) = lines.trim().split_once("ready bootstrap=").unwrap();
+
+        let mut stdin = dev.0.stdin.take().unwrap();
+        stdin.write_all(b"input is ignored\n").unwrap();
+        assert!(run(bootstrap, "topic list", b"").status.success());
+        drop(stdin);
+
+        assert_eq!(dev.status(), Some(0));
+    }
+}
+
+#[test]
 fn faults_need_dev_and_a_loopback_address() {
     for (line, expected) in [
         ("dev --faults 0.0.0.0:0", "expected a loopback address"),

@@ -2,16 +2,22 @@
 
 mod several;
 
-use std::process::ExitCode;
+use std::{io, process::ExitCode, thread, time::Duration};
+
+use rustix::process::{Signal, getpid, kill_process};
 
 use super::{
     DevArgs,
+    output::remark,
     start::{refused, run_node, without_environment},
 };
 use crate::{
     config::{NodeConfig, SettingsError, split_host_port},
     embedded::RESERVED,
 };
+
+/// How long a clean shutdown may take once standard input has closed.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads `--override`.
 pub(super) fn setting(text: &str) -> Result<(String, String), String> {
@@ -28,12 +34,25 @@ pub(super) fn run(args: &DevArgs) -> ExitCode {
     if let Err(problem) = several::check_folder(&args.data, args.brokers) {
         return refused(problem);
     }
+    if args.stop_on_stdin_close {
+        thread::spawn(stop_on_stdin_close);
+    }
     if args.brokers > 1 || args.faults.is_some() {
         return several::run(args);
     }
     match config(args) {
         Ok(config) => run_node(&config),
         Err(error) => refused(error),
+    }
+}
+
+/// Shuts down as on SIGTERM. The parent that could force a slow shutdown may be gone, so this forces it.
+fn stop_on_stdin_close() {
+    let _ = io::copy(&mut io::stdin(), &mut io::sink());
+    remark("standard input closed: shutting down");
+    for signal in [Signal::TERM, Signal::TERM, Signal::KILL] {
+        let _ = kill_process(getpid(), signal);
+        thread::sleep(SHUTDOWN_TIMEOUT);
     }
 }
 
