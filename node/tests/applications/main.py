@@ -1,4 +1,4 @@
-"""Tests `seedlog test` and `seedlog dev --faults` from outside. Run it with .ci/stages/83-applications, which sets its environment."""
+"""Tests `seedlog test` from outside. Run it with .ci/stages/83-applications, which sets its environment."""
 
 import argparse
 import json
@@ -210,18 +210,6 @@ def violation_in_junit_and_timeline(work: Path) -> None:
     succeeds(work, ["node", str(HERE / "timeline.cjs"), "timeline.html", str(fired), markup])
 
 
-def pytest_example(work: Path) -> None:
-    output = succeeds(work, [*PYTHON, "-m", "pytest", "-p", "no:cacheprovider", "--basetemp", "tmp", str(HERE / "test_faults.py")])
-    assert " 2 passed" in output, output
-
-
-def junit_example(work: Path) -> None:
-    classes = f"{os.environ['JUNIT']}:{JARS}:."
-    succeeds(work, ["javac", "-cp", classes, "-d", ".", str(HERE / "FaultsTest.java")])
-    output = succeeds(work, [*JAVA, classes, "org.junit.platform.console.ConsoleLauncher", "execute", "--select-class", "FaultsTest"])
-    assert " 2 tests successful" in output, output
-
-
 def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     # The languages alternate, so that few JVMs start at once.
     for _, options, bugs in FORMS:
@@ -237,8 +225,6 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
     yield "command-bootstrap-argument", bootstrap_is_replaced_in_an_argument
     yield "command-two-runs", two_runs_are_two_junit_cases
     yield "command-timeline", violation_in_junit_and_timeline
-    yield "example-pytest", pytest_example
-    yield "example-junit", junit_example
     for seed in range(1, seeds + 1):
         for form, options, _ in FORMS:
             for language, program in PROGRAMS.items():

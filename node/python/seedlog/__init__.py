@@ -1,0 +1,7 @@
+"""Real Kafka-compatible brokers for tests, with scripted faults."""
+
+from ._binary import SeedlogError, binary
+from ._cluster import Cluster
+from ._faults import Fault, FaultOptions
+
+__all__ = ["Cluster", "Fault", "FaultOptions", "SeedlogError", "binary"]

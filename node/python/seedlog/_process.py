@@ -1,0 +1,101 @@
+"""Owns a `seedlog dev` process and its directory."""
+
+from __future__ import annotations
+
+import atexit
+import os
+import shutil
+import subprocess
+import tempfile
+import threading
+from collections import deque
+from collections.abc import Sequence
+from pathlib import Path
+from subprocess import PIPE
+
+from ._binary import SeedlogError, binary
+
+_START_TIMEOUT_SECONDS = 60
+_LOG_LINES_MAX = 500
+
+running: list[DevProcess] = []
+
+
+class DevProcess:
+    def __init__(self, options: Sequence[str], parent_directory: Path | None) -> None:
+        command = [str(binary()), "dev", "--listen=127.0.0.1:0", "--faults=127.0.0.1:0", "--stop-on-stdin-close", *options]
+        self._directory = Path(tempfile.mkdtemp(prefix="seedlog-", dir=parent_directory)).absolute()
+        self._log = self._directory / "brokers.log"
+        try:
+            with self._log.open("wb") as log:
+                # The kernel closes the pipe to its stdin however this process ends. In its own session it does not get the
+                # terminal's Ctrl-C, so that other fixtures can still use it in their teardown.
+                self._process = subprocess.Popen(
+                    command, bufsize=0, cwd=self._directory, stdin=PIPE, stdout=PIPE, stderr=log, start_new_session=True
+                )
+        except OSError as error:
+            shutil.rmtree(self._directory, ignore_errors=True)
+            raise SeedlogError(f"cannot start seedlog dev: {error}") from error
+        self.bootstrap_servers = ""
+        running.append(self)
+        timeout = threading.Timer(_START_TIMEOUT_SECONDS, self._process.kill)
+        timeout.daemon = True
+        timeout.start()
+        try:
+            self.faults_address = self._read_line("faults url=http://")
+            self.bootstrap_servers = self._read_line("ready bootstrap=")
+        except BaseException:
+            self._remove()
+            raise
+        finally:
+            timeout.cancel()
+
+    def close(self) -> None:
+        if self not in running:
+            return
+        status, log = self._process.poll(), self.log()
+        self._remove()
+        if status is not None:
+            raise SeedlogError(f"seedlog dev exited early, with status {status}:\n{log}")
+
+    def log(self) -> str:
+        try:
+            with self._log.open(encoding="utf-8", errors="replace") as log:
+                lines = deque(enumerate(log), _LOG_LINES_MAX)
+        except OSError as error:
+            # An error here would hide the test's own, or skip the cleanup.
+            return f"cannot read the brokers' log: {error}"
+        omitted = f"(the last {_LOG_LINES_MAX} lines)\n" if lines and lines[0][0] > 0 else ""
+        return omitted + "".join(line for _, line in lines)
+
+    def close_stdin(self) -> None:
+        assert self._process.stdin is not None
+        self._process.stdin.close()
+
+    def _read_line(self, prefix: str) -> str:
+        assert self._process.stdout is not None
+        line = self._process.stdout.readline().decode(errors="replace")
+        if not line.startswith(prefix):
+            raise SeedlogError(f"seedlog dev failed, or was not ready within {_START_TIMEOUT_SECONDS} s:\n{line}{self.log()}")
+        return line.removeprefix(prefix).strip()
+
+    def _remove(self) -> None:
+        running.remove(self)
+        with self._process:
+            self._process.kill()
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+
+def _disown_after_fork() -> None:
+    """Keeps a forked child, such as a multiprocessing worker, from keeping the brokers alive or stopping them."""
+    while running:
+        running.pop().close_stdin()
+
+
+@atexit.register
+def _close_all() -> None:
+    while running:
+        running[-1].close()
+
+
+os.register_at_fork(after_in_child=_disown_after_fork)
