@@ -60,6 +60,14 @@ impl Checker for TruncBelowHw {
                     | NodeChange::Restored { .. },
                 ..
             } => self.held.retain(|(known, _), _| known != node),
+            // A failed fsync may have taken the topic id of a log that was never flushed. The disk then holds no such replica.
+            Seen::Node {
+                node,
+                change: NodeChange::Started,
+                disk,
+            } => self
+                .held
+                .retain(|(known, place), _| known != node || ghost.places().is_own(*place, disk)),
             _ => {}
         }
     }
