@@ -115,6 +115,26 @@ mod tests {
         assert!(bench.rejects("ends at 5 now"));
     }
 
+    /// Cluster seed 0x5e101d.
+    #[test]
+    fn restart_forgets_only_a_directory_without_its_topic_id() {
+        for lacks_topic_id in [false, true] {
+            let mut bench = Bench::of(TruncBelowHw::default(), REPLICATED);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(sound());
+            bench.on(1);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(ended(10));
+            if lacks_topic_id {
+                bench.name();
+            }
+            bench.node(NodeChange::Started);
+            bench.disk = Disk::new(1);
+            bench.probe(ended(0));
+            assert_eq!(bench.is_ok(), lacks_topic_id);
+        }
+    }
+
     #[test]
     fn copy_that_follows_a_deposed_leader_may_cut_what_a_later_one_committed() {
         for (epoch, may_cut) in [(1, true), (2, false)] {
