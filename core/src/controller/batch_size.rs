@@ -1,6 +1,9 @@
 //! How much one batch of the metadata log holds.
 
-use super::{decide::RECORDS_PER_REQUEST_MAX, records::Record};
+use super::{
+    decide::RECORDS_PER_REQUEST_MAX,
+    records::{PartitionChangeV1, Record},
+};
 use crate::raft::BATCH_BYTES_MAX;
 
 /// More than the head of a batch takes.
@@ -41,6 +44,24 @@ impl BatchSize {
     pub(super) const fn fits(self) -> bool {
         self.records <= RECORDS_PER_REQUEST_MAX && self.bytes <= BATCH_BYTES_MAX - BATCH_HEAD_BYTES
     }
+}
+
+/// Counts the leading records of a decision that need not share a batch with the rest: those that clear ELRs before a config change.
+///
+/// Their number depends on the cluster and not on the request, and each is safe without the change.
+pub(super) fn separable_prefix(records: &[Record]) -> usize {
+    let clears_elr = |record: &&Record| {
+        matches!(record, Record::PartitionChange(it) if *it == PartitionChangeV1 {
+            elr: Some(Vec::new()),
+            ..PartitionChangeV1::none(it.topic_id, it.partition_id)
+        })
+    };
+    records.iter().take_while(clears_elr).count()
+}
+
+/// Returns whether one batch holds the records of a decision that must commit together.
+pub(super) fn fits_one_batch(records: &[Record]) -> bool {
+    BatchSize::of(&records[separable_prefix(records)..]).fits()
 }
 
 /// Splits records into as few batches as hold them in their order.

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{ConfigTarget, RECORDS_PER_REQUEST_MAX};
+use super::ConfigTarget;
 use crate::controller::{
     image::MetadataImage,
-    records::{ClearElrV1, PartitionChangeV1, Record},
+    records::{PartitionChangeV1, Record},
 };
 
 pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -47,9 +47,6 @@ pub(super) fn clear_outdated_elr(image: &MetadataImage, changes: &[Record]) -> V
                 .unwrap_or(1)
                 .clamp(1, partition.replication_factor())
     });
-    if keys.len() > RECORDS_PER_REQUEST_MAX {
-        return vec![ClearElrV1 { topic_name: None }.into()];
-    }
     let clear = |(topic_id, index)| PartitionChangeV1 {
         elr: Some(Vec::new()),
         ..PartitionChangeV1::none(topic_id, index)

@@ -30,7 +30,7 @@ use rand_chacha::ChaCha12Rng;
 use self::{leading::Leading, work::WorkQueue};
 use super::{
     AnyReply, AnyRequest,
-    batch_size::BatchSize,
+    batch_size::{BatchSize, fits_one_batch, separable_prefix},
     decide::{
         Decision, DecisionContext, EXCESSIVELY_LARGE, Sweep, acls, allocate_producer_ids,
         alter_configs, alter_partition, assign_replicas_to_dirs, auto_create_topics, client_quotas,
@@ -246,7 +246,7 @@ impl Controller {
                 update_features(image, self.node_id, voters, data).map(AnyReply::response)
             }
         };
-        if !BatchSize::of(&decision.records).fits() {
+        if !fits_one_batch(&decision.records) {
             decision = Decision::answer(
                 request.rejected(ErrorCode::PolicyViolation, Some(EXCESSIVELY_LARGE)),
             );
@@ -407,7 +407,12 @@ impl Controller {
         if decision.records.iter().any(may_elect) {
             leading.work.sweep(Sweep::Leaderless);
         }
-        leading.append(decision.records, &mut self.outputs);
+        let mut records = decision.records;
+        let prefix = separable_prefix(&records);
+        if prefix > 0 && !BatchSize::of(&records).fits() {
+            leading.append(records.drain(..prefix).collect(), &mut self.outputs);
+        }
+        leading.append(records, &mut self.outputs);
         leading.park(ticket, decision.reply);
     }
 
@@ -436,7 +441,7 @@ fn within_one_batch(
 ) -> Decision<ControllerReply> {
     // Each change of an in-sync set stands for itself, and the leader that asked would only ask again.
     let may_be_split = matches!(request, ControllerRequest::AlterPartition(..));
-    if may_be_split || BatchSize::of(&decision.records).fits() {
+    if may_be_split || fits_one_batch(&decision.records) {
         return decision;
     }
     let error = ErrorCode::PolicyViolation;

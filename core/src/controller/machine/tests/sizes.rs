@@ -150,3 +150,32 @@ fn registration_that_no_record_can_hold_is_refused_before_anything_is_decided() 
         Ok(quorum.log.last().unwrap())
     );
 }
+
+#[test]
+fn min_isr_change_over_more_than_a_batch_of_partitions_keeps_the_elr_of_other_topics() {
+    const MIN_ISR: &str = "min.insync.replicas";
+    let (mut quorum, [_, two, _]) = three(1);
+    for name in ["a", "b"] {
+        let topic = CreatableTopic::default()
+            .with_name(wire_string(name))
+            .with_num_partitions(5_001)
+            .with_replication_factor(3);
+        let request = CreateTopicsRequestData::default().with_topics(vec![topic]);
+        quorum.ask(10, ControllerRequest::CreateTopics(request));
+    }
+    quorum.ask(11, set_config("t", MIN_ISR, "3"));
+    quorum.ask(12, set_config("", MIN_ISR, "3"));
+    quorum.beat(&heartbeat_of(2, two, quorum.end()).with_want_fence(true));
+    let eligible = |quorum: &Quorum| {
+        let image = quorum.controller.committed();
+        image.partitions_eligible_for(NodeId(2)).count()
+    };
+    assert_eq!(eligible(&quorum), 10_003);
+
+    quorum.ask(13, set_config("", MIN_ISR, "2"));
+    quorum.commit();
+    assert_eq!(outcome(&mut quorum), (0, None));
+    assert!(matches!(quorum.log.last(), Some(Record::Config(_))));
+    assert_eq!(eligible(&quorum), 1);
+    assert_eq!(quorum.partition(0).elr, [NodeId(2)]);
+}
