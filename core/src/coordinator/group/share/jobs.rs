@@ -70,6 +70,8 @@ pub(super) struct Jobs {
     retry_at: Option<Instant>,
     /// The topics version at which all subscribed partitions had state.
     checked: Option<u64>,
+    /// Each topic's partition count when this coordinator recorded the topic.
+    first_counts: BTreeMap<Uuid, i32>,
 }
 
 impl Jobs {
@@ -121,7 +123,19 @@ impl Jobs {
         }
     }
 
+    /// A partition that was added after the group took up its topic starts at 0: `latest` would skip the records written before
+    /// the first fetch. After a failover, the highest partition with state stands in for the topic's first count.
+    fn initial_start(&self, (id, index): PartitionId) -> Offset {
+        let known = || Some(self.topics.get(&id)?.initialized.last()? + 1);
+        match self.first_counts.get(&id).copied().or_else(known) {
+            Some(count) if index >= count => 0,
+            _ => UNSET,
+        }
+    }
+
     fn store(&mut self, step: &mut Step<'_>) {
+        self.first_counts
+            .retain(|id, _| self.topics.contains_key(id));
         self.bytes = estimated_bytes(&self.topics);
         step.write(Key::ShareTopics, &self.topics);
     }
@@ -174,6 +188,10 @@ impl Jobs {
                 name: topic.name().as_str().into(),
                 ..StateTopic::default()
             };
+            if !self.has_topic(topic.id()) {
+                self.first_counts
+                    .insert(topic.id(), topic.partition_count());
+            }
             self.topics.entry(topic.id()).or_insert_with(new);
         }
         if self.topics.len() > before {
@@ -273,8 +291,9 @@ impl ShareGroup {
         let missing = topics
             .flat_map(|topic| partitions_of(topic))
             .filter(|partition| !jobs.is_initialized(*partition));
-        let starts: BTreeMap<PartitionId, Offset> =
-            missing.map(|partition| (partition, UNSET)).collect();
+        let starts: BTreeMap<PartitionId, Offset> = missing
+            .map(|partition| (partition, jobs.initial_start(partition)))
+            .collect();
         if starts.is_empty() {
             jobs.checked = Some(step.topics_version);
         } else if jobs.check_room(step, &starts).is_ok() {
