@@ -49,7 +49,7 @@ impl Broker {
             Input::Dialled { connection } => {
                 self.links.on_dialled(self.now.instant, connection);
             }
-            Input::Sent { connection } => self.frontend.on_sent(connection),
+            Input::Sent { connection } => self.frontend.on_sent(connection, self.now.instant),
             Input::Storage(completion) => self.route_completion(completion),
             Input::StorageMany(completions) => {
                 for completion in completions {

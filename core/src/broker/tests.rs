@@ -171,6 +171,8 @@ pub(super) struct Host {
     pub(super) now: Now,
     pub(super) sent: VecDeque<Bytes>,
     pub(super) events: Vec<Event>,
+    /// No response reaches its socket.
+    pub(super) is_congested: bool,
     stopped: bool,
     correlation_id: i32,
     /// How many times something waited for syncs: those that run beside each other count once.
@@ -195,6 +197,7 @@ impl Host {
             now,
             sent: VecDeque::new(),
             events: Vec::new(),
+            is_congested: false,
             stopped: false,
             correlation_id: 0,
             sync_rounds: 0,
@@ -252,7 +255,7 @@ impl Host {
                     Output::Send { connection, frame } => {
                         let bytes = self.bytes(frame);
                         self.sent.push_back(bytes);
-                        sent.push_back(connection);
+                        sent.extend((!self.is_congested).then_some(connection));
                     }
                     Output::Event(event) => self.events.push(event),
                     Output::Stopped => self.stopped = true,

@@ -168,7 +168,8 @@ impl Frontend {
         }
     }
 
-    pub(crate) fn on_sent(&mut self, connection: ConnectionId) {
+    pub(crate) fn on_sent(&mut self, connection: ConnectionId, now: Instant) {
+        self.shares.on_sent(connection, now);
         if self.connections.on_sent(connection) {
             self.make_runnable(connection);
         }
@@ -181,7 +182,7 @@ impl Frontend {
     pub(crate) fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.produces.prevalidations.on_closed(connection);
         self.fetches.on_closed(connection);
-        self.shares.on_closed(connection);
+        self.shares.on_closed(connection, share::ClosedBy::Client);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);
@@ -427,10 +428,15 @@ impl Frontend {
     }
 
     fn keep_memory_budget(&mut self, outputs: &mut VecDeque<Output>) {
-        while let Some(connection) = self.connections.evict(outputs) {
-            self.on_closed(connection, outputs);
-            self.evicted.push(connection);
+        while let Some(connection) = self.connections.victim() {
+            self.evict(connection, outputs);
         }
+    }
+
+    fn evict(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
+        self.connections.evict(connection, outputs);
+        self.disconnect(connection, outputs);
+        self.evicted.push(connection);
     }
 
     /// Returns the size of the Produce requests that await their response.
@@ -464,7 +470,7 @@ impl Frontend {
         self.produces.prevalidations.on_closed(connection);
         self.opening.on_closed(connection);
         self.fetches.on_closed(connection);
-        self.shares.on_closed(connection);
+        self.shares.on_closed(connection, share::ClosedBy::Broker);
         self.peers.on_closed(connection);
         self.coordinators.on_closed(connection);
         self.verifications.on_closed(connection);

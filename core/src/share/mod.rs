@@ -3,10 +3,14 @@
 //! | module | job |
 //! | --- | --- |
 //! | `window` | the records in flight on the partition's leader, with their locks |
-//! | `progress` | the part of that which the share coordinator stores |
+//! | `acknowledgement` | a member's verdicts on its records |
+//! | `claim` | the records that one fetch may take from the window |
+//! | `progress` | the part of the window which the share coordinator stores |
 //! | `position` | orders the creation and deletion of that state |
 //! | `settings` | the group configs that a leader applies |
 
+mod acknowledgement;
+mod claim;
 mod position;
 mod progress;
 mod settings;
@@ -19,10 +23,12 @@ use std::sync::Arc;
 
 pub use self::totals::ShareTotals;
 pub(crate) use self::{
+    acknowledgement::Acknowledgement,
+    claim::{Acquired, Claim, Isolation},
     position::JobPosition,
     progress::{DeliveryState, Progress, StateBatch, UNSET},
     settings::{ShareDefaults, ShareSettings},
-    window::{Acknowledgement, Acquired, Claim, Window},
+    window::Window,
 };
 use crate::ids::{Epoch, Offset, Uuid};
 

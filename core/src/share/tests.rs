@@ -6,7 +6,9 @@ use rand_chacha::{
 };
 
 use super::*;
-use crate::{config::group_keys::OffsetReset, protocol::ErrorCode, time::Instant};
+use crate::{
+    config::group_keys::OffsetReset, ids::ConnectionId, protocol::ErrorCode, time::Instant,
+};
 
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
@@ -31,10 +33,11 @@ fn fetch(
     max: i64,
     is_exact: bool,
 ) -> Vec<Acquired> {
-    let mut claim = Claim::new(1, max, is_exact);
+    let mut claim = Claim::new(1, max, is_exact, Isolation::Quarantined);
     window.reserve(batch, &mut claim, &SETTINGS);
     window.normalize();
-    window.lock(1, &Arc::from(member), at(1_000));
+    window.lock(1, &Arc::from(member), ConnectionId(1), at(1_000));
+    window.on_sent(ConnectionId(1), at(1_000));
     claim.acquired().to_vec()
 }
 

@@ -5,22 +5,25 @@
 //!     ^-----------'-----------'
 //! ```
 //!
-//! A fetch reserves records while it waits for the share coordinator. Their locks start when its response is sent.
+//! A fetch reserves records while it waits for the share coordinator. Their locks start when its response is queued, and again
+//! when that has reached the socket. Only then can the delivery count against them.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use super::{DeliveryState, Progress, ShareSettings, StateBatch};
-use crate::{ids::Offset, protocol::ErrorCode, time::Instant};
+use super::{
+    Claim, DeliveryState, Isolation, Progress, ShareSettings, StateBatch,
+    acknowledgement::{ACCEPT, Acknowledgement, GAP, REJECT, RELEASE, RENEW},
+    claim::suspect_threshold,
+};
+use crate::{
+    ids::{ConnectionId, Offset},
+    protocol::ErrorCode,
+    time::Instant,
+};
 
 /// A batch is acquired whole even beyond `share.partition.max.record.locks`, but only up to this window. It keeps the stored
 /// state to about 400 kB.
 const RECORDS_MAX: i64 = 20_000;
-
-const GAP: i8 = 0;
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const REJECT: i8 = 3;
-const RENEW: i8 = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
@@ -30,6 +33,8 @@ enum State {
     Acquired {
         member: Arc<str>,
         until: Instant,
+        /// Set while the response is queued on this connection.
+        unsent: Option<ConnectionId>,
     },
     Acknowledged,
     Archived,
@@ -41,10 +46,13 @@ struct Span {
     state: State,
     /// Excludes a delivery that is only reserved.
     deliveries: i16,
+    /// The last failed delivery ended without an acknowledgement.
+    was_abandoned: bool,
 }
 
 impl Span {
     fn release(&mut self, settings: &ShareSettings) {
+        self.was_abandoned = false;
         self.state = if self.deliveries >= settings.delivery_limit {
             State::Archived
         } else {
@@ -52,115 +60,45 @@ impl Span {
         };
     }
 
+    /// Ends a lock without an acknowledgement.
+    fn abandon(&mut self, settings: &ShareSettings) {
+        if matches!(
+            self.state,
+            State::Acquired {
+                unsent: Some(_),
+                ..
+            }
+        ) {
+            return self.revoke();
+        }
+        self.release(settings);
+        self.was_abandoned = true;
+    }
+
+    /// Ends a lock without counting its delivery.
+    fn revoke(&mut self) {
+        self.state = State::Available;
+        self.deliveries -= 1;
+    }
+
+    /// Returns what its current or next delivery needs.
+    fn isolation(&self, settings: &ShareSettings) -> Isolation {
+        let failures = match self.state {
+            State::Available | State::Reserved(_) => self.deliveries,
+            State::Acquired { .. } => self.deliveries - 1,
+            State::Acknowledged | State::Archived => return Isolation::None,
+        };
+        if self.was_abandoned && failures >= settings.delivery_limit - 1 {
+            Isolation::Quarantined
+        } else if failures >= suspect_threshold(settings.delivery_limit) {
+            Isolation::Suspect
+        } else {
+            Isolation::None
+        }
+    }
+
     fn is_held_by(&self, holder: &str) -> bool {
         matches!(&self.state, State::Acquired { member, .. } if **member == *holder)
-    }
-}
-
-/// Offsets that a fetch has reserved, and the number of this delivery.
-pub(crate) type Acquired = (Range<Offset>, i16);
-
-/// What one fetch may still reserve in one partition.
-#[derive(Debug)]
-pub(crate) struct Claim {
-    fetch: u64,
-    left: i64,
-    /// `left` also holds within a batch.
-    is_exact: bool,
-    /// The delivery count of the suspect records that this claim is limited to.
-    suspects: Option<i16>,
-    acquired: Vec<Acquired>,
-}
-
-impl Claim {
-    pub(crate) const fn new(fetch: u64, max_records: i64, is_exact: bool) -> Self {
-        Self {
-            fetch,
-            left: max_records,
-            is_exact,
-            suspects: None,
-            acquired: Vec::new(),
-        }
-    }
-
-    pub(crate) const fn left(&self) -> i64 {
-        self.left
-    }
-
-    pub(crate) const fn is_full(&self) -> bool {
-        self.left <= 0
-    }
-
-    pub(crate) fn acquired(&self) -> &[Acquired] {
-        &self.acquired
-    }
-
-    /// Delivers records that have failed often in ever smaller groups, and alone for the last time. A record that crashes its
-    /// consumer then takes no others with it. Returns whether records with this count may join the claim.
-    fn admits(&mut self, deliveries: i16, len: i64, limit: i16) -> bool {
-        let threshold = ((limit + 1) / 2).max(2);
-        if self.suspects.is_none() && deliveries >= threshold && self.acquired.is_empty() {
-            let is_last = deliveries >= limit - 1;
-            let most = if is_last {
-                1
-            } else {
-                (len >> (deliveries - threshold + 1)).max(1)
-            };
-            (self.left, self.is_exact, self.suspects) =
-                (self.left.min(most), true, Some(deliveries));
-        }
-        self.suspects
-            .map_or(deliveries < threshold, |count| count == deliveries)
-    }
-
-    fn add(&mut self, offsets: Range<Offset>, delivery: i16) {
-        self.left -= offsets.end - offsets.start;
-        match self.acquired.last_mut() {
-            Some((last, count)) if last.end == offsets.start && *count == delivery => {
-                last.end = offsets.end
-            }
-            _ => self.acquired.push((offsets, delivery)),
-        }
-    }
-}
-
-/// An acknowledgement batch of a request, with one type for all its offsets or one for each.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Acknowledgement<'request> {
-    pub(crate) first: Offset,
-    pub(crate) last: Offset,
-    pub(crate) types: &'request [i8],
-}
-
-impl Acknowledgement<'_> {
-    /// Checks the rules that depend on the request alone.
-    pub(crate) fn are_valid(batches: &[Self], is_renewal: bool) -> bool {
-        let highest = if is_renewal { RENEW } else { REJECT };
-        let is_valid = |batch: &Self| {
-            (0..=batch.last).contains(&batch.first)
-                && batch.last < Offset::MAX
-                && (batch.types.len() == 1
-                    || usize::try_from(batch.last - batch.first + 1) == Ok(batch.types.len()))
-                && batch
-                    .types
-                    .iter()
-                    .all(|kind| (GAP..=highest).contains(kind))
-        };
-        batches.iter().all(is_valid) && batches.is_sorted_by(|a, b| a.last < b.first)
-    }
-
-    /// Iterates over the ranges of offsets with the same type.
-    pub(crate) fn runs(self) -> impl Iterator<Item = (Range<Offset>, i8)> {
-        let mut next = self.first;
-        self.types.chunk_by(i8::eq).map(move |run| {
-            let first = next;
-            next = if self.types.len() == 1 {
-                self.last + 1
-            } else {
-                first + run.len() as Offset
-            };
-            (first..next, run[0])
-        })
     }
 }
 
@@ -188,6 +126,8 @@ impl Window {
                 end: batch.offsets.end,
                 state,
                 deliveries: batch.deliveries,
+                // The cause of a failure is not stored.
+                was_abandoned: batch.deliveries > 0,
             };
             window.spans.insert(batch.offsets.start, span);
         }
@@ -253,6 +193,22 @@ impl Window {
             .or_else(|| has_room.then_some(end))
     }
 
+    pub(crate) fn isolation_at(&self, offset: Offset, settings: &ShareSettings) -> Isolation {
+        let span = self.spans_in(offset..offset + 1).next();
+        span.map_or(Isolation::None, |(_, span)| span.isolation(settings))
+    }
+
+    /// Returns the strictest isolation among a member's records; `None` if it holds none.
+    pub(crate) fn held_by(&self, member: &str, settings: &ShareSettings) -> Option<Isolation> {
+        let held = self.spans.values().filter(|span| span.is_held_by(member));
+        held.map(|span| span.isolation(settings)).max()
+    }
+
+    pub(crate) fn has_quarantined(&self, settings: &ShareSettings) -> bool {
+        let mut spans = self.spans.values();
+        spans.any(|span| span.isolation(settings) == Isolation::Quarantined)
+    }
+
     /// Reserves the available records of a batch, as far as the claim allows. Returns whether there were any.
     pub(crate) fn reserve(
         &mut self,
@@ -266,7 +222,7 @@ impl Window {
             .next_available(from, settings)
             .filter(|first| *first < batch.end)
         {
-            let room = if claim.is_exact {
+            let room = if claim.is_exact() {
                 settings.max_locks
             } else {
                 RECORDS_MAX
@@ -274,19 +230,24 @@ impl Window {
             let span = self.spans_in(first..first + 1).next();
             let fresh = (self.start.saturating_add(room), 0);
             let (end, deliveries) = span.map_or(fresh, |(_, span)| (span.end, span.deliveries));
-            if (claim.is_exact && claim.is_full())
-                || !claim.admits(deliveries, end - first, settings.delivery_limit)
+            if (claim.is_exact() && claim.is_full())
+                || !claim.admits(
+                    self.isolation_at(first, settings),
+                    deliveries,
+                    end - first,
+                    settings.delivery_limit,
+                )
             {
-                claim.left = 0;
+                claim.close();
                 break;
             }
             from = end.min(batch.end);
-            if claim.is_exact {
-                from = from.min(first + claim.left);
+            if claim.is_exact() {
+                from = from.min(first + claim.left());
             }
             self.extend_to(from);
             self.update(first..from, |span| {
-                span.state = State::Reserved(claim.fetch)
+                span.state = State::Reserved(claim.fetch())
             });
             claim.add(first..from, deliveries.saturating_add(1));
             has_reserved = true;
@@ -308,18 +269,41 @@ impl Window {
         });
     }
 
-    /// Starts the locks of a fetch whose response is sent.
-    pub(crate) fn lock(&mut self, fetch: u64, member: &Arc<str>, until: Instant) {
+    /// Starts the locks of a fetch whose response is queued.
+    pub(crate) fn lock(
+        &mut self,
+        fetch: u64,
+        member: &Arc<str>,
+        connection: ConnectionId,
+        until: Instant,
+    ) {
         self.update_all(
             |span| span.state == State::Reserved(fetch),
             |span| {
                 span.state = State::Acquired {
                     member: Arc::clone(member),
                     until,
+                    unsent: Some(connection),
                 };
                 span.deliveries = span.deliveries.saturating_add(1);
             },
         );
+    }
+
+    /// Restarts the locks whose responses have reached the socket of `connection`.
+    pub(crate) fn on_sent(&mut self, connection: ConnectionId, expiry: Instant) {
+        for span in self.spans.values_mut() {
+            if let State::Acquired { until, unsent, .. } = &mut span.state
+                && *unsent == Some(connection)
+            {
+                (*until, *unsent) = (expiry, None);
+            }
+        }
+    }
+
+    /// Frees a member's records without counting their delivery.
+    pub(crate) fn revoke(&mut self, member: &str) {
+        self.update_all(|span| span.is_held_by(member), Span::revoke);
     }
 
     /// Frees the records of a fetch that will not deliver them.
@@ -334,7 +318,7 @@ impl Window {
     pub(crate) fn release(&mut self, member: &str, settings: &ShareSettings) -> bool {
         self.update_all(
             |span| span.is_held_by(member),
-            |span| span.release(settings),
+            |span| span.abandon(settings),
         )
     }
 
@@ -342,7 +326,7 @@ impl Window {
     pub(crate) fn expire(&mut self, now: Instant, settings: &ShareSettings) -> bool {
         let is_expired =
             |span: &Span| matches!(span.state, State::Acquired { until, .. } if until <= now);
-        self.update_all(is_expired, |span| span.release(settings))
+        self.update_all(is_expired, |span| span.abandon(settings))
     }
 
     /// Applies all of a member's valid acknowledgements, or none. Those below the start offset are ignored.
@@ -383,6 +367,7 @@ impl Window {
                     span.state = State::Acquired {
                         member: Arc::clone(member),
                         until,
+                        unsent: None,
                     }
                 }
                 GAP | REJECT => span.state = State::Archived,
@@ -413,7 +398,8 @@ impl Window {
                     self.start = span.end
                 }
                 Some((_, last))
-                    if (&last.state, last.deliveries) == (&span.state, span.deliveries) =>
+                    if (&last.state, last.deliveries, last.was_abandoned)
+                        == (&span.state, span.deliveries, span.was_abandoned) =>
                 {
                     last.end = span.end
                 }
@@ -442,6 +428,7 @@ impl Window {
                     end,
                     state: State::Available,
                     deliveries: 0,
+                    was_abandoned: false,
                 },
             );
         }

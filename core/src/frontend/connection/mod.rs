@@ -192,15 +192,21 @@ impl Connections {
         }
     }
 
-    /// Closes one connection if the memory budget demands it, and returns it.
-    pub(super) fn evict(&mut self, outputs: &mut VecDeque<Output>) -> Option<ConnectionId> {
-        let (connection, limit) = (self.memory.victim()?, self.memory.limit());
+    /// Returns a connection to evict, if the memory budget demands it.
+    pub(super) fn victim(&self) -> Option<ConnectionId> {
+        self.memory.victim()
+    }
+
+    pub(super) fn evict(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.close(connection, outputs);
         outputs.push_back(Output::Event(Event::ConnectionEvicted {
             connection,
-            limit,
+            limit: self.response_budget(),
         }));
-        Some(connection)
+    }
+
+    pub(super) const fn response_budget(&self) -> usize {
+        self.memory.limit()
     }
 
     /// Returns how many bytes of records one more Fetch response may hold in memory.

@@ -4,13 +4,16 @@
 //! | --- | --- |
 //! | `start` | validates a request, and applies its acknowledgements |
 //! | `search` | reads and reserves records |
+//! | `memory`, `quarantine` | hold a search back: for lack of memory, and around the last delivery of a record |
 //! | `request` | collects the results, and builds the response |
 //! | `sessions` | the partitions of each member |
 //! | `table`, `partition` | the loaded share partitions, and their writes to the share coordinators |
 //!
 //! Inputs only queue work. [`Frontend::settle_shares`] does it, so one write carries all changes of a turn.
 
+mod memory;
 mod partition;
+mod quarantine;
 mod request;
 mod search;
 mod sessions;
@@ -20,8 +23,9 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::{
+    memory::Memory,
     request::Request,
-    search::{Context, Memory, Search},
+    search::{Context, Search},
     sessions::{SessionKey, Sessions},
     table::{FIRST_READ, Notice, Table},
 };
@@ -46,6 +50,13 @@ pub(super) const fn owns(id: ReadId) -> bool {
     id.0 / FIRST_READ == 1
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ClosedBy {
+    /// Or by the network. A record may have crashed the member.
+    Client,
+    Broker,
+}
+
 #[derive(Debug)]
 pub(crate) struct ShareRequests {
     fetch_bytes_max: usize,
@@ -59,7 +70,7 @@ pub(crate) struct ShareRequests {
     deadlines: BTreeSet<(Instant, u64)>,
     last_request: u64,
     runnable: VecDeque<u64>,
-    closed: Vec<ConnectionId>,
+    closed: Vec<(ConnectionId, ClosedBy)>,
     complete: Vec<(u64, Request)>,
     totals: ShareTotals,
 }
@@ -102,6 +113,7 @@ impl ShareRequests {
     pub(crate) fn has_work(&self) -> bool {
         self.table.has_work()
             || !self.runnable.is_empty()
+            || self.memory.next_admitted().is_some()
             || !self.closed.is_empty()
             || !self.complete.is_empty()
     }
@@ -115,11 +127,20 @@ impl ShareRequests {
         self.table.on_partition_change(slot);
     }
 
-    pub(super) fn on_closed(&mut self, connection: ConnectionId) {
+    pub(super) fn on_sent(&mut self, connection: ConnectionId, now: Instant) {
+        for (id, lock_ms) in self.memory.dequeue(connection) {
+            if let Some(window) = self.table.get_mut(id).and_then(|it| it.window_mut()) {
+                window.on_sent(connection, now.plus_millis(lock_ms));
+            }
+        }
+    }
+
+    pub(super) fn on_closed(&mut self, connection: ConnectionId, by: ClosedBy) {
+        self.memory.dequeue(connection);
         if self.by_connection.contains_key(&connection)
             || self.sessions.first_of(connection).is_some()
         {
-            self.closed.push(connection);
+            self.closed.push((connection, by));
         }
     }
 
@@ -130,7 +151,7 @@ impl ShareRequests {
         result: Result<FetchSlice, ReadError>,
     ) {
         let id = read.0 - FIRST_READ;
-        self.memory.free(&mut self.table, 0, Some(id));
+        self.memory.end_read(id);
         if let Some(fetch) = self
             .table
             .change(id)
@@ -211,10 +232,11 @@ impl ShareRequests {
             table: &mut self.table,
             memory: &mut self.memory,
             results: &mut request.results,
+            session: &request.session,
         };
         if let Some(search) = request.search.take_if(|search| advance(search, &mut cx)) {
             self.deadlines.remove(&(search.deadline(), id));
-            search.end(&mut self.table, now);
+            search.end(&mut self.table, &mut self.memory, now);
         }
         if request.is_complete() {
             self.by_connection.remove(&request.call.token.connection);
@@ -224,12 +246,15 @@ impl ShareRequests {
 
     /// Does one piece of work; returns whether there was any.
     fn work(&mut self, services: &mut Services<'_>) -> bool {
-        if let Some(connection) = self.closed.pop() {
-            self.disconnect(services, connection);
+        if let Some((connection, by)) = self.closed.pop() {
+            self.disconnect(services, connection, by);
         } else if let Some(notice) = self.table.poll_notice() {
             self.on_notice(services, notice);
         } else if let Some(id) = self.table.refresh(services) {
             self.wake(services, id);
+        } else if let Some(id) = self.memory.next_admitted() {
+            self.memory.stop_waiting(id);
+            self.step(services, id, Search::run);
         } else if let Some(id) = self.runnable.pop_front() {
             self.step(services, id, Search::run);
         } else {
@@ -284,7 +309,7 @@ impl ShareRequests {
         }
     }
 
-    fn disconnect(&mut self, services: &Services<'_>, connection: ConnectionId) {
+    fn disconnect(&mut self, services: &Services<'_>, connection: ConnectionId, by: ClosedBy) {
         if let Some((id, mut request)) = self
             .by_connection
             .remove(&connection)
@@ -292,13 +317,28 @@ impl ShareRequests {
         {
             if let Some(search) = request.search.take() {
                 self.deadlines.remove(&(search.deadline(), id));
-                search.end(&mut self.table, services.now.instant);
+                search.end(&mut self.table, &mut self.memory, services.now.instant);
             }
             request.session_id = None;
             self.deliver(services, id, &mut request);
         }
         while let Some(session) = self.sessions.first_of(connection) {
+            if by == ClosedBy::Broker {
+                self.revoke(&session);
+            }
             self.close_session(services, &session);
+        }
+    }
+
+    /// Frees a member's records without counting their delivery. The stored state does not change.
+    fn revoke(&mut self, session: &SessionKey) {
+        for partition in self.sessions.partitions(session) {
+            let group = session.group.clone();
+            if let Some((id, _)) = self.table.loaded(&ShareKey { group, partition })
+                && let Some(window) = self.table.change(id).and_then(|it| it.window_mut())
+            {
+                window.revoke(&session.member);
+            }
         }
     }
 
@@ -326,13 +366,11 @@ impl ShareRequests {
 
     /// Locks the records of a response, or frees them if their write or their session has failed.
     fn deliver(&mut self, services: &Services<'_>, id: u64, request: &mut Request) {
-        self.memory
-            .free(&mut self.table, request.results.record_bytes(), None);
+        self.memory.free(request.results.record_bytes());
         let SessionKey { group, member } = &request.session;
-        let until = self
-            .table
-            .settings(services, group)
-            .lock_expiry(services.now.instant);
+        let (connection, now) = (request.call.token.connection, services.now.instant);
+        let settings = self.table.settings(services, group);
+        let lock_ms = settings.lock_ms.unsigned_abs().into();
         let has_session = request.session_id.is_some()
             && request.session_id == self.sessions.id(&request.session);
         request.results.retain_deliveries(|delivery| {
@@ -345,9 +383,16 @@ impl ShareRequests {
             };
             let is_sent = has_session && delivery.is_confirmed;
             if is_sent {
-                window.lock(id, member, until)
+                window.lock(id, member, connection, settings.lock_expiry(now));
+                self.memory.queue(
+                    connection,
+                    delivery.id,
+                    delivery.records.len(),
+                    now,
+                    lock_ms,
+                );
             } else {
-                window.cancel(id)
+                window.cancel(id);
             }
             is_sent
         });
@@ -360,9 +405,11 @@ impl Frontend {
         &mut self,
         services: &mut Services<'_>,
     ) -> Vec<(u64, ShareKey, StateOp)> {
-        self.shares
-            .memory
-            .set_limit(self.connections.fetch_allowance());
+        let (allowance, budget) = (
+            self.connections.fetch_allowance(),
+            self.connections.response_budget(),
+        );
+        self.shares.memory.set_limits(allowance, budget);
         while self.shares.work(services) || !self.shares.complete.is_empty() {
             for (id, mut request) in std::mem::take(&mut self.shares.complete) {
                 let (call, now) = (request.call, services.now.instant);
@@ -386,6 +433,9 @@ impl Frontend {
                 );
                 self.answer(services, call, response);
             }
+        }
+        while let Some(connection) = self.shares.memory.stalled(services.now.instant) {
+            self.evict(connection, services.outputs);
         }
         self.shares.table.take_ops(services)
     }

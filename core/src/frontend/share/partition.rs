@@ -59,6 +59,8 @@ pub(super) struct SharePartition {
     pub(super) reader: Option<u64>,
     /// The average size of a record in the last read.
     pub(super) record_bytes: usize,
+    /// The size of the first batch in the last read.
+    pub(super) batch_bytes: usize,
     pub(super) used_at: Instant,
     pub(super) timer: Instant,
 }
@@ -82,6 +84,7 @@ impl SharePartition {
             fetches: BTreeSet::new(),
             reader: None,
             record_bytes: RECORD_BYTES,
+            batch_bytes: 0,
             used_at: now,
             timer: Instant::NEVER,
         }

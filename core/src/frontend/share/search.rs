@@ -1,13 +1,13 @@
 //! The fetching part of a ShareFetch: reads the session's partitions in rounds, and reserves their available records.
 
-use std::{
-    borrow::Cow,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{borrow::Cow, collections::BTreeMap};
 
 use super::{
+    memory::Memory,
     partition::Wait,
+    quarantine::Access,
     request::{Delivery, Results},
+    sessions::SessionKey,
     table::{FIRST_READ, Table},
 };
 use crate::{
@@ -17,47 +17,13 @@ use crate::{
     log::{FetchSlice, ReadError, ReadId, ReadOutcome, ReadRequest},
     protocol::ErrorCode,
     replication::Partition,
-    share::{Claim, ShareKey, ShareSettings, Window},
+    share::{Claim, Isolation, PartitionId, ShareKey, ShareSettings, Window},
     storage::Part,
     time::Instant,
 };
 
 /// A read is sized for the records that are wanted, within these bounds.
 const READ_BYTES: std::ops::RangeInclusive<usize> = 4 << 10..=1 << 20;
-/// The most disk reads of share fetches at once.
-const DISK_READS_MAX: usize = 16;
-
-/// Bounds the memory of disk reads, and of the records that wait for the share coordinator.
-#[derive(Debug, Default)]
-pub(super) struct Memory {
-    /// The share partitions with a disk read in flight. An entry outlives its fetch, as the buffer does.
-    reading: BTreeSet<u64>,
-    held_bytes: usize,
-    limit: usize,
-    /// The share partitions that a fetch has passed over for lack of memory.
-    starved: BTreeSet<u64>,
-}
-
-impl Memory {
-    pub(super) const fn set_limit(&mut self, bytes: usize) {
-        self.limit = bytes;
-    }
-
-    fn has_room(&self) -> bool {
-        self.reading.len() < DISK_READS_MAX && self.held_bytes <= self.limit
-    }
-
-    /// Frees a response's records, or the buffer of a share partition's read.
-    pub(super) fn free(&mut self, table: &mut Table, bytes: usize, read: Option<u64>) {
-        self.held_bytes -= bytes;
-        read.map(|id| self.reading.remove(&id));
-        if self.has_room() {
-            std::mem::take(&mut self.starved)
-                .into_iter()
-                .for_each(|id| _ = table.change(id));
-        }
-    }
-}
 
 /// What a search borrows for one step.
 pub(super) struct Context<'a, 'broker> {
@@ -65,6 +31,7 @@ pub(super) struct Context<'a, 'broker> {
     pub(super) table: &'a mut Table,
     pub(super) memory: &'a mut Memory,
     pub(super) results: &'a mut Results,
+    pub(super) session: &'a SessionKey,
     pub(super) settings: ShareSettings,
 }
 
@@ -95,6 +62,8 @@ struct Visit {
     from: Offset,
     /// The offset and limit of the last read.
     read: (Offset, Offset),
+    /// The most that the fetch provides here; `None` if it may take no record.
+    isolation: Option<Isolation>,
     claim: Claim,
 }
 
@@ -104,6 +73,7 @@ pub(super) struct Search {
     /// What is left of them.
     limits: Limits,
     targets: Vec<Target>,
+    access: Access,
     next: usize,
     /// Set while a disk read is in flight.
     visit: Option<Visit>,
@@ -124,6 +94,7 @@ impl Search {
             fetch,
             limits,
             targets,
+            access: Access::Regular,
             next: 0,
             visit: None,
             has_records: false,
@@ -155,7 +126,8 @@ impl Search {
     }
 
     /// Removes the fetch from its share partitions.
-    pub(super) fn end(self, table: &mut Table, now: Instant) {
+    pub(super) fn end(self, table: &mut Table, memory: &mut Memory, now: Instant) {
+        memory.stop_waiting(self.fetch);
         for id in self.targets.iter().filter_map(|target| target.id) {
             if let Some(partition) = table.get_mut(id) {
                 partition.fetches.remove(&self.fetch);
@@ -170,6 +142,18 @@ impl Search {
             return false;
         }
         self.next = 0;
+        self.access = if cx.table.has_quarantined(&cx.session.group) {
+            let keys = self.targets.iter().map(|target| &target.key);
+            Access::of(
+                cx.services,
+                cx.table,
+                &cx.settings,
+                &cx.session.member,
+                keys,
+            )
+        } else {
+            Access::Regular
+        };
         self.resume(cx, None)
     }
 
@@ -193,12 +177,7 @@ impl Search {
                 && self.limits.max_records > 0
                 && self.limits.max_bytes > 0)
         {
-            let claim = || Claim::new(self.fetch, self.limits.max_records, self.limits.is_exact);
-            let mut visit = started.take().unwrap_or_else(|| Visit {
-                from: 0,
-                read: (0, 0),
-                claim: claim(),
-            });
+            let mut visit = started.take().unwrap_or_else(|| self.start_visit(cx));
             while let Some(outcome) = self.read(cx, &mut visit) {
                 let result = match outcome {
                     ReadOutcome::Pending => {
@@ -234,6 +213,23 @@ impl Search {
         self.has_records || self.is_last_round || (has_failed && !self.targets.is_empty())
     }
 
+    fn start_visit(&self, cx: &Context<'_, '_>) -> Visit {
+        let key = &self.targets[self.next].key;
+        let isolation = self.access.isolation(cx.table, key, self.has_records);
+        let Limits {
+            max_records,
+            is_exact,
+            ..
+        } = self.limits;
+        let provided = isolation.unwrap_or(Isolation::None);
+        Visit {
+            from: 0,
+            read: (0, 0),
+            isolation,
+            claim: Claim::new(self.fetch, max_records, is_exact, provided),
+        }
+    }
+
     fn finish_visit(&mut self, cx: &mut Context<'_, '_>, visit: &Visit) {
         let acquired = visit.claim.acquired();
         if !acquired.is_empty() {
@@ -244,6 +240,9 @@ impl Search {
                 .iter()
                 .map(|(offsets, _)| offsets.end - offsets.start)
                 .sum::<i64>();
+        }
+        if visit.claim.has_suspects() {
+            self.limits.max_records = 0;
         }
         self.next += 1;
     }
@@ -271,8 +270,13 @@ impl Search {
         if target.futile.is_some_and(|(read, _)| read == visit.read) {
             return None;
         }
-        if !cx.memory.has_room() {
-            cx.memory.starved.insert(id);
+        let needed = partition.window()?.isolation_at(visit.read.0, &cx.settings);
+        if needed > visit.isolation? {
+            return None;
+        }
+        let room = cx.memory.read_room(!self.has_records);
+        if room <= partition.batch_bytes {
+            cx.memory.wait(self.fetch);
             return None;
         }
         let records = visit.claim.left().min(cx.settings.max_locks);
@@ -282,7 +286,8 @@ impl Search {
         let max_bytes = wanted
             .max(self.limits.min_bytes)
             .clamp(*READ_BYTES.start(), *READ_BYTES.end())
-            .min(self.limits.max_bytes);
+            .min(self.limits.max_bytes)
+            .min(room);
         let request = ReadRequest {
             offset: visit.read.0,
             max_bytes: u32::try_from(max_bytes).expect("it was clamped"),
@@ -296,7 +301,8 @@ impl Search {
         let outcome = partitions.read(&mut context, partition.slot, request)?;
         if matches!(outcome, ReadOutcome::Pending) {
             partition.reader = Some(self.fetch);
-            cx.memory.reading.insert(id);
+            cx.memory
+                .start_read(id, max_bytes.max(partition.batch_bytes));
         }
         Some(outcome)
     }
@@ -309,21 +315,12 @@ impl Search {
         result: Result<FetchSlice, ReadError>,
     ) -> bool {
         let target = &mut self.targets[self.next];
-        let (name, id) = (
-            target.key.partition,
-            target.id.expect("the target was read"),
-        );
+        let name = target.key.partition;
+        let id = target.id.expect("the target was read");
         let slice = match result {
             Ok(slice) => slice,
             Err(error) => {
-                match error {
-                    // The log start has moved, and the window follows.
-                    ReadError::OutOfRange { .. } => _ = cx.table.change(id),
-                    ReadError::NotOpen => cx.results.fail(name, ErrorCode::NotLeaderOrFollower),
-                    ReadError::Offline | ReadError::Unreadable => {
-                        cx.results.fail(name, ErrorCode::KafkaStorageError)
-                    }
-                }
+                fail_read(cx, name, id, error);
                 target.futile = Some((visit.read, 0));
                 return false;
             }
@@ -335,6 +332,11 @@ impl Search {
         let is_too_large = self.has_records && slice.size > self.limits.max_bytes;
         if slice.size == 0 || is_too_small || is_too_large {
             target.futile = Some((visit.read, slice.size));
+            return false;
+        }
+        let bytes = contiguous(&slice);
+        if !has_room(cx, id, &bytes, !self.has_records) {
+            cx.memory.wait(self.fetch);
             return false;
         }
         let Some(partition) = cx.table.change(id) else {
@@ -359,7 +361,6 @@ impl Search {
         let window = partition
             .window_mut()
             .expect("only an active share partition is read");
-        let bytes = contiguous(&slice);
         let batches = reserve(window, &bytes, visit, &aborted, &cx.settings);
         window.normalize();
         let waiter = (!batches.is_empty()).then_some((self.fetch, Wait::Delivery));
@@ -371,7 +372,7 @@ impl Search {
             batches
                 .iter()
                 .for_each(|batch| delivery.records.extend_from_slice(batch));
-            cx.memory.held_bytes += size;
+            cx.memory.hold(size);
             self.limits.max_bytes = self.limits.max_bytes.saturating_sub(size);
             self.has_records = true;
         }
@@ -379,6 +380,26 @@ impl Search {
             target.futile = Some((visit.read, 0));
         }
         visit.from > visit.read.0 && !visit.claim.is_full() && self.limits.max_bytes > 0
+    }
+}
+
+/// Checks the memory again after a read, whose size was only estimated, and corrects the estimate.
+fn has_room(cx: &mut Context<'_, '_>, id: u64, bytes: &[u8], is_first: bool) -> bool {
+    if let Some(partition) = cx.table.get_mut(id) {
+        let first = BatchIter::new(bytes, 0).next().and_then(Result::ok);
+        partition.batch_bytes = first.map_or(bytes.len(), |batch| batch.bytes().len());
+    }
+    bytes.len() <= cx.memory.response_room(is_first)
+}
+
+fn fail_read(cx: &mut Context<'_, '_>, name: PartitionId, id: u64, error: ReadError) {
+    match error {
+        // The log start has moved, and the window follows.
+        ReadError::OutOfRange { .. } => _ = cx.table.change(id),
+        ReadError::NotOpen => cx.results.fail(name, ErrorCode::NotLeaderOrFollower),
+        ReadError::Offline | ReadError::Unreadable => {
+            cx.results.fail(name, ErrorCode::KafkaStorageError)
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::{
     ShareRequests,
     partition::Wait,
+    quarantine,
     request::{Failure, Request, Results, error_response},
     search::{Limits, Search},
     sessions::{CLOSING_EPOCH, OPENING_EPOCH, SessionKey},
@@ -338,8 +339,12 @@ impl ShareRequests {
         context: &RequestContext,
         request: &mut Request,
         epoch: i32,
-        limits: Limits,
+        mut limits: Limits,
     ) {
+        if self.table.has_quarantined(&request.session.group) {
+            let soon = services.now.instant.plus_millis(quarantine::WAIT_MS);
+            limits.deadline = limits.deadline.min(soon);
+        }
         let mut partitions = self.sessions.rotate(&request.session);
         partitions.retain(|partition| {
             if epoch == OPENING_EPOCH {

@@ -2,7 +2,10 @@
 //!
 //! Inputs only mark a partition as changed. [`Table::refresh`] then compares it with its replica, its locks and the clock.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use super::partition::{SharePartition, Waiter};
 use crate::{
@@ -49,6 +52,8 @@ pub(super) struct Table {
     changed: BTreeSet<u64>,
     /// Those that may have an operation for the share coordinator.
     unsent: BTreeSet<u64>,
+    /// Those with quarantined records, by group.
+    quarantining: BTreeSet<(Arc<str>, u64)>,
     timers: BTreeSet<(Instant, u64)>,
     notices: VecDeque<Notice>,
 }
@@ -64,6 +69,7 @@ impl Table {
             loading: BTreeSet::new(),
             changed: BTreeSet::new(),
             unsent: BTreeSet::new(),
+            quarantining: BTreeSet::new(),
             timers: BTreeSet::new(),
             notices: VecDeque::new(),
         }
@@ -80,6 +86,15 @@ impl Table {
 
     pub(super) fn get(&self, id: u64) -> Option<&SharePartition> {
         self.by_id.get(&id)
+    }
+
+    pub(super) fn loaded(&self, key: &ShareKey) -> Option<(u64, &SharePartition)> {
+        self.ids.get(key).map(|id| (*id, &self.by_id[id]))
+    }
+
+    pub(super) fn has_quarantined(&self, group: &Arc<str>) -> bool {
+        let first = self.quarantining.range((Arc::clone(group), 0)..).next();
+        first.is_some_and(|(found, _)| found == group)
     }
 
     /// For a change that needs no [`Self::refresh`].
@@ -153,6 +168,8 @@ impl Table {
             .remove(&id)
             .expect("the share partition is loaded");
         self.ids.remove(&dropped.key);
+        self.quarantining
+            .remove(&(Arc::clone(&dropped.key.group), id));
         self.by_slot.remove(&(dropped.slot, id));
         self.timers.remove(&(dropped.timer, id));
         self.loading.remove(&id);
@@ -312,6 +329,12 @@ impl Table {
             && window.advance_start(replica.log().start()) | window.expire(now.instant, &settings)
         {
             partition.write(None);
+        }
+        let (entry, window) = ((Arc::clone(&partition.key.group), id), partition.window());
+        if window.is_some_and(|window| window.has_quarantined(&settings)) {
+            self.quarantining.insert(entry);
+        } else {
+            self.quarantining.remove(&entry);
         }
         let expiry = partition.window().and_then(|window| window.deadline());
         let timer = expiry

@@ -1,5 +1,7 @@
 //! Share groups against a whole broker.
 
+mod delivery;
+
 use super::tests::{Disk, Host};
 use crate::{
     ids::Epoch,
