@@ -25,6 +25,7 @@ mod quorum;
 mod recovery;
 mod scenarios;
 mod security;
+mod share_delivery;
 mod share_groups;
 mod share_tools;
 mod stalled_disk;

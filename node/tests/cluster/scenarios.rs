@@ -31,7 +31,7 @@ impl Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 41] = [
+pub(crate) const ALL: [(&str, Scenario); 46] = [
     ("host with slow lookups", crate::hosts::slow_lookups),
     ("host with late names", crate::hosts::late_names),
     (
@@ -140,6 +140,26 @@ pub(crate) const ALL: [(&str, Scenario); 41] = [
         crate::compacted::reassigned,
     ),
     ("compacted replica truncated", crate::compacted::truncated),
+    (
+        "share delivery over slow links",
+        crate::share_delivery::slow_links,
+    ),
+    (
+        "share delivery beside a poison record",
+        crate::share_delivery::poison_record,
+    ),
+    (
+        "share delivery from an added partition",
+        crate::share_delivery::added_partition,
+    ),
+    (
+        "no early end after an outage",
+        crate::recovery::end_after_outage,
+    ),
+    (
+        "no early end after a forced quorum",
+        crate::recovery::end_after_forced_quorum,
+    ),
     ("reassignment tool", elastic::reassignment_tool),
     ("streams word count", streams::word_count),
 ];

@@ -283,7 +283,7 @@ fn produce(trio: &Trio, round: usize) {
     }
 }
 
-fn leader(trio: &Trio, topic: &str, partition: i32) -> usize {
+pub(crate) fn leader(trio: &Trio, topic: &str, partition: i32) -> usize {
     trio.wait_for("a leader", || {
         let places = places_of(topic, trio.addresses()[0]).ok()?;
         places.partitions.get(&partition)?.leader?.try_into().ok()

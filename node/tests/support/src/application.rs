@@ -158,6 +158,7 @@ impl Applications {
         let (program, argument) = match name {
             "java" => return self.java(&["Application"]),
             "java-share" => return self.java(&["ShareWorker"]),
+            "java-jobs" => return self.java(&["ShareJobs"]),
             "streams" => return self.java(&["WordCount"]),
             "java-848" => return self.java(&["-Dgroup.protocol=consumer", "Application"]),
             "confluent-kafka" | "confluent-kafka-848" => python("confluent_application.py"),
