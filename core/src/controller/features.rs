@@ -132,8 +132,6 @@ pub(crate) enum Capability {
     Journal,
     /// Share groups, their configs and `__share_group_state`.
     ShareGroups,
-    /// Checksums in checkpoints, offsets in snapshots, filler batches and the backup of `meta.properties`.
-    Checksums,
 }
 
 impl Capability {
@@ -152,7 +150,6 @@ impl Capability {
             Self::LogComparison => ("elections by log comparison", METADATA_VERSION, 4),
             Self::RemovalOffset => ("removal offsets", METADATA_VERSION, 4),
             Self::Journal => ("journaled appends", METADATA_VERSION, 4),
-            Self::Checksums => ("checksummed checkpoints", METADATA_VERSION, 5),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),

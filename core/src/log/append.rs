@@ -42,7 +42,8 @@ impl Writer<'_> {
         self.reader.cache_batch(facts, &data);
         self.journal_tail.push(end..facts.next(), &data);
         let write = self.segments.append(&mut self.env, facts, data);
-        self.reader.index_batch(self.env.now.instant, facts, &write);
+        self.reader
+            .index_batch(facts, write.segment(), write.position());
         self.durability.on_append(write, facts);
     }
 

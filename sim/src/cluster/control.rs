@@ -7,11 +7,7 @@ use seedlog_core::ids::TopicPartition;
 use super::{ClientId, Cluster, inject::Effect};
 use crate::{
     client::ClientInput,
-    disk::Disk,
-    node::Release,
     plan::Fault,
-    run::{self, Watch},
-    scenario::Scenario,
     time::SimTime,
     trace::{Item, Step, StepKind},
 };
@@ -22,8 +18,7 @@ impl Cluster {
     }
 
     /// Takes the outputs and the deadline of a client that changed outside an input.
-    #[doc(hidden)]
-    pub fn poll_client(&mut self, client: ClientId) {
+    pub(crate) fn poll_client(&mut self, client: ClientId) {
         self.tell(client.0, ClientInput::Rest(0));
     }
 
@@ -51,20 +46,12 @@ impl Cluster {
         tally.effective += u64::from(is_effective);
     }
 
-    #[doc(hidden)]
-    pub fn is_node_running(&self, node: usize) -> bool {
+    pub(crate) fn is_node_running(&self, node: usize) -> bool {
         self.hosts[node].is_running()
     }
 
-    #[doc(hidden)]
-    pub fn start_node(&mut self, node: usize) {
+    pub(crate) fn start_node(&mut self, node: usize) {
         self.start(node);
-    }
-
-    /// No checker learns of a change that is made through this.
-    #[doc(hidden)]
-    pub fn disk_mut(&mut self, node: usize) -> &mut Disk {
-        &mut self.hosts[node].device.disk
     }
 
     pub(crate) fn end_faults(&mut self) {
@@ -89,19 +76,5 @@ impl Cluster {
             .map(|place| places.partition(place).clone())
             .chain(assigned)
             .collect()
-    }
-}
-
-impl Scenario {
-    /// As [`Self::cluster`], for a test that has its own oracle.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn cluster_without_checkers(&self, seed: u64, release: &Release) -> Cluster {
-        let watch = Watch {
-            checkers: false,
-            trace_lines: 0,
-            ..Watch::default()
-        };
-        run::stand(self, seed, release, &watch)
     }
 }
