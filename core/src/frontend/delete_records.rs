@@ -169,15 +169,6 @@ fn check(
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();
-    // A new leader's high watermark may be below acknowledged records. Clients retry after this error.
-    if (offset == TO_HIGH_WATERMARK
-        || (high_watermark + 1..=partition.log().end()).contains(&offset))
-        && partition
-            .latest_offset(None, true, services.planted)
-            .is_err()
-    {
-        return Err(ErrorCode::NotLeaderOrFollower);
-    }
     let offset = if offset == TO_HIGH_WATERMARK {
         high_watermark
     } else {

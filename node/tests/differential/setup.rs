@@ -189,8 +189,7 @@ impl Run<'_> {
             "maxWaitMs": 0, "minBytes": 0, "topics": [{ "topic": name, "partitions": [wanted] }],
         });
         self.at(node).exchange_until("Fetch", 12, &body, |answer| {
-            // A follower or a new leader of Seedlog reports a high watermark that it may not serve yet.
-            answer["responses"][0]["partitions"][0]["lastStableOffset"] == offset
+            answer["responses"][0]["partitions"][0]["highWatermark"] == offset
         });
     }
 

@@ -31,8 +31,6 @@ pub(super) struct Assigned {
     pub(super) served: u64,
     /// The end that was reported already.
     pub(super) end_told: Option<Offset>,
-    /// The high watermark of the first response that led to an unconfirmed end.
-    pub(super) end_bound: Option<Offset>,
 }
 
 impl Assigned {
@@ -47,7 +45,6 @@ impl Assigned {
             failures: 0,
             served: 0,
             end_told: None,
-            end_bound: None,
         }
     }
 

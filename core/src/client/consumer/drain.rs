@@ -94,18 +94,8 @@ impl Consumer {
             self.stop(&fetched.partition, Some(position), fault);
             return;
         }
-        if position < fetched.end {
-            return;
-        }
-        // A last stable offset that comes with records may be a new leader's stale one. An empty response confirms it.
-        let bound = assigned
-            .end_bound
-            .take()
-            .unwrap_or(Offset::MAX)
-            .min(fetched.high_watermark);
-        if fetched.had_bytes && position < bound {
-            assigned.end_bound = Some(bound);
-        } else if assigned.end_told != Some(position) {
+        let at_end = position >= fetched.end;
+        if at_end && assigned.end_told != Some(position) {
             assigned.end_told = Some(position);
             self.events.push_back(ConsumerEvent::EndOfPartition {
                 partition: fetched.partition.clone(),

@@ -237,11 +237,7 @@ impl Consumer {
         let (end, aborted) = match self.isolation {
             IsolationLevel::ReadUncommitted => (answer.high_watermark, None),
             IsolationLevel::ReadCommitted => {
-                let known = Some(answer.last_stable_offset).filter(|offset| *offset >= 0);
-                (
-                    known.unwrap_or(answer.high_watermark),
-                    answer.aborted_transactions,
-                )
+                (answer.last_stable_offset, answer.aborted_transactions)
             }
         };
         let fetched = Fetched {

@@ -6,7 +6,6 @@
 
 mod disk_reads;
 mod empty_batches;
-mod end;
 mod fetching;
 mod key;
 mod parked;

@@ -1,6 +1,6 @@
 //! One partition of a Fetch.
 
-use super::{Key, end::reported_high_watermark};
+use super::Key;
 use crate::{
     frontend::Services,
     ids::Epoch,
@@ -11,9 +11,6 @@ use crate::{
     replication::{EpochEnd, FetchClaim, FetchGrant, Partition, ReadPartition, Reader, SlotId},
     storage::Part,
 };
-
-/// Clients use the high watermark in place of such a last stable offset.
-const UNKNOWN_OFFSET: i64 = -1;
 
 /// What is wanted of a partition, and what the answer says of it so far.
 #[derive(Debug)]
@@ -120,15 +117,9 @@ impl Place {
         Ok(())
     }
 
-    pub(super) fn set_positions(&mut self, partition: &Partition, reader: Reader) {
-        self.response.high_watermark = reported_high_watermark(partition, reader);
-        // librdkafka reports the end when it fetches at the last stable offset. An upper bound would call open transactions decided.
-        let may_be_stale = self.response.high_watermark > partition.high_watermark();
-        self.response.last_stable_offset = if may_be_stale && self.bytes == 0 {
-            UNKNOWN_OFFSET
-        } else {
-            partition.last_stable_offset()
-        };
+    pub(super) fn set_positions(&mut self, partition: &Partition) {
+        self.response.high_watermark = partition.high_watermark();
+        self.response.last_stable_offset = partition.last_stable_offset();
         self.response.log_start_offset = partition.log().start();
     }
 
@@ -146,8 +137,8 @@ impl Place {
     }
 
     /// Says where the reader's log is not a prefix of this one any more.
-    pub(super) fn diverge(&mut self, partition: &Partition, reader: Reader, end: EpochEnd) {
-        self.set_positions(partition, reader);
+    pub(super) fn diverge(&mut self, partition: &Partition, end: EpochEnd) {
+        self.set_positions(partition);
         self.response.diverging_epoch = EpochEndOffset {
             epoch: end.epoch.0,
             end_offset: end.end_offset,
@@ -175,11 +166,7 @@ impl Place {
             return true;
         };
         let limit = self.isolate(partition, limit);
-        let positions = (
-            limit,
-            reported_high_watermark(partition, reader),
-            partition.log().start(),
-        );
+        let positions = (limit, partition.high_watermark(), partition.log().start());
         let response = &self.response;
         positions
             != (

@@ -92,7 +92,7 @@ impl Fetching {
             return true;
         };
         let limit = self.places[at].isolate(partition, limit);
-        self.places[at].set_positions(partition, self.sender.reader);
+        self.places[at].set_positions(partition);
         if self.least() <= 1 && claim.fetch_offset < limit {
             // Any record will do: the next round reads it.
             return true;

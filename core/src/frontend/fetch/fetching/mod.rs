@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use std::sync::Arc;
 
-use super::{Key, NodeId, Place, READ_COMMITTED, empty_batches, end, preferred};
+use super::{Key, NodeId, Place, READ_COMMITTED, empty_batches, preferred};
 use crate::{
     acl::Subject,
     frontend::{Call, Services, quotas::Quota},
@@ -314,7 +314,7 @@ impl Fetching {
             FetchGrant::Read { limit } => limit,
             FetchGrant::Diverging(end) => {
                 let partition = partitions.get(slot).ok_or(ErrorCode::NotLeaderOrFollower)?;
-                place.diverge(partition, self.sender.reader, end);
+                place.diverge(partition, end);
                 self.is_telling = true;
                 return Ok(None);
             }
@@ -336,10 +336,7 @@ impl Fetching {
             .partitions
             .get(slot)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
-        if self.sender.follower().is_none() && !end::is_complete(partition) {
-            return Err(ErrorCode::NotLeaderOrFollower);
-        }
-        place.set_positions(partition, self.sender.reader);
+        place.set_positions(partition);
         place.set_removals(partition, self.sender.reader);
         let nearer = listener
             .filter(|_| services.reads_near)
@@ -417,19 +414,19 @@ impl Fetching {
                 {
                     return self.refuse(code);
                 }
-                place.bytes = size;
                 if let Some(partition) = partition {
                     // The records may be from before or after a removal that happened during the read.
                     if place.set_removals(partition, self.sender.reader) {
                         return self.refuse(ErrorCode::NotLeaderOrFollower);
                     }
-                    place.set_positions(partition, self.sender.reader);
+                    place.set_positions(partition);
                     // As in Kafka, a reader that is a segment behind does not wait for `min_bytes`.
                     self.is_telling |= size > 0
                         && partition
                             .log()
                             .is_in_earlier_segment(place.wanted.fetch_offset, place.limit);
                 }
+                place.bytes = size;
                 self.memory += parts.iter().map(Part::memory).sum::<usize>();
                 place.parts = parts;
                 self.bytes += size;
