@@ -118,10 +118,8 @@ pub(crate) struct Mismatch {
 pub(crate) enum Basis {
     Nothing,
     Log(Place),
-    TimeIndex(Place),
+
     OffsetsTopic,
     /// Compacted topics, which only the audit models.
     Compacted,
-    /// The bytes of one replica of such a topic. A broker does not verify again what it has written or read before.
-    CompactedReplica,
 }

@@ -115,6 +115,7 @@ pub const CLUSTER_KINDS: &[&str] = &[
     "lull",
     "wipe",
     "live-corruption",
+    "field-flip",
     "standing-crash",
     "standing-cut",
     "standing-slow",

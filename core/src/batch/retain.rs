@@ -1,12 +1,18 @@
 //! Rewrites a stored batch for compaction. Its offset range and leader epoch never change.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{
     Attributes, Batch, BatchHeader, Compression, CompressionType, NO_TIMESTAMP, Record, compress,
-    header::{ATTRIBUTES_AT, BASE_TIMESTAMP_AT, COUNT_AT, MAX_TIMESTAMP_AT, PRODUCER_ID_AT},
+    header::{
+        ATTRIBUTES_AT, BASE_TIMESTAMP_AT, COUNT_AT, LAST_OFFSET_DELTA_AT, MAX_TIMESTAMP_AT,
+        PRODUCER_ID_AT,
+    },
     record::write_record,
 };
+use crate::ids::Offset;
 
 impl Batch {
     /// Returns the batch with only `records`, in its own codec; `None` if there are none or they cannot be encoded.
@@ -69,6 +75,17 @@ impl Batch {
         Self::from_parts(head, Bytes::new())
             .with_body(Bytes::new())
             .expect("an empty body fits")
+    }
+
+    /// Returns an empty batch over `offsets`, in the leader epoch of `header`; `None` if no batch can span them.
+    pub(crate) fn filler(header: BatchHeader<'_>, offsets: Range<Offset>) -> Option<Self> {
+        let delta = i32::try_from(offsets.end - offsets.start - 1)
+            .ok()
+            .filter(|delta| *delta >= 0)?;
+        let mut head = *header.bytes();
+        put(&mut head, 0, &offsets.start.to_be_bytes());
+        put(&mut head, LAST_OFFSET_DELTA_AT, &delta.to_be_bytes());
+        Some(Self::emptied(BatchHeader::trusted(&head), false))
     }
 }
 

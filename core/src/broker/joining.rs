@@ -2,7 +2,7 @@
 
 use rand_chacha::rand_core::Rng;
 
-use super::{Broker, RAFT, Stage, links::Caller};
+use super::{Broker, RAFT, Stage, links::Caller, repairing};
 use crate::{
     cluster::{Cluster, ClusterConfig, ClusterEvent, Tracked},
     controller::image::Change,
@@ -70,7 +70,7 @@ impl Broker {
                 // Before the broker is registered there are no partitions to keep up to date.
                 ClusterEvent::Changed(change) if self.serves_partitions() => self.apply(&change),
                 ClusterEvent::Changed(_) => {}
-                ClusterEvent::Founding => self.replicas.logs().write_identity(&mut self.storage),
+                ClusterEvent::Founding => repairing::write_first_identity(self),
                 ClusterEvent::Reloaded if self.serves_partitions() => self.reload(),
                 ClusterEvent::Reloaded => {}
                 ClusterEvent::Founded(cluster_id) => {
@@ -122,7 +122,7 @@ impl Broker {
                 ClusterEvent::Closed => self.on_metadata_closed(),
                 ClusterEvent::Told(event) => self.tell(event),
                 ClusterEvent::Fatal(message) => {
-                    self.fail(message);
+                    repairing::on_metadata_failure(self, message);
                     return false;
                 }
             }
@@ -171,6 +171,7 @@ impl Broker {
             self.stage = Stage::Running;
             self.start_reporting();
             self.tell(Event::Ready);
+            repairing::back_up_identity(self);
         }
     }
 
@@ -180,12 +181,16 @@ impl Broker {
         self.address_brokers();
         let (replicas, mut env) = self.replicas();
         replicas.reload(&mut env);
+        repairing::back_up_identity(self);
         self.notify_metadata(None);
     }
 
     fn apply(&mut self, change: &Change) {
         if let Change::Config(resource) = change {
             self.apply_config(resource);
+        }
+        if let Change::FeatureLevel(_) = change {
+            repairing::back_up_identity(self);
         }
         if let Change::Broker(node) = change {
             self.address_broker(*node);

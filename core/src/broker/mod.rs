@@ -6,6 +6,7 @@
 //! | --- | --- | --- |
 //! | reading | the log directory says whose it is and how it was left | all small files read |
 //! | replaying | after an unclean shutdown, the journal's records are written to their segments | durable |
+//! | repairing | a corrupt identity is restored, or a corrupt metadata log set aside | durable: back to reading |
 //! | identifying | a new directory gets its `meta.properties`, unless this node is alone | durable |
 //! | joining | metadata log recovered, or founded with the identity, quorum elected, broker registered | registration committed and read here |
 //! | unmarking | the clean-shutdown marker is removed, if there is one | durable |
@@ -29,6 +30,7 @@ mod links;
 mod liveness;
 mod polling;
 mod probe;
+mod repairing;
 mod routing;
 mod security;
 mod starting;
@@ -54,7 +56,7 @@ use crate::{
     event::Event,
     frontend::{Authenticator, Frontend, Services, SessionIds},
     ids::ConnectionId,
-    logdir::{MarkerRemoval, Startup},
+    logdir::{MarkerRemoval, Repair, Startup},
     replica_manager::{Env, LOG_DIR, ReplicaManager},
     security::SecuritySettings,
     storage::{FilePath, LogDirId, Owner, StorageQueue},
@@ -96,6 +98,7 @@ pub struct Broker {
 enum Stage {
     Reading(Box<Startup>),
     Replaying(Box<starting::Replaying>),
+    Repairing(Box<Repair>),
     Identifying,
     Joining,
     Unmarking {

@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use super::{Broker, LOG_DIR, Stage};
+use super::{Broker, LOG_DIR, Output, Stage, repairing};
 use crate::{
     event::Event,
     ids::NodeId,
@@ -42,7 +42,10 @@ impl Broker {
                 Ok(None) => {}
                 Ok(Some(found)) => {
                     let partition = startup.partition().map(str::to_owned);
-                    self.replay_journal(found, partition);
+                    let backup = startup.backup().cloned();
+                    if let Some(found) = repairing::check_identity(self, found, backup) {
+                        replay_journal(self, found, partition);
+                    }
                 }
                 Err(error) => self.fail(unusable(error.to_string())),
             },
@@ -54,6 +57,11 @@ impl Broker {
                     self.on_found(found, partition);
                 }
                 Err(error) => self.fail(replay_failed(&error)),
+            },
+            Stage::Repairing(repair) => match repair.on_completion(&mut self.storage, completion) {
+                Ok(false) => {}
+                Ok(true) => repairing::start_over(self),
+                Err(error) => self.fail(unusable(error.to_string())),
             },
             Stage::Unmarking {
                 removal,
@@ -72,13 +80,6 @@ impl Broker {
         }
     }
 
-    fn replay_journal(&mut self, found: Found, partition: Option<String>) {
-        if !needs_replay(&found, self.config.node_id) {
-            return self.on_found(found, partition);
-        }
-        self.stage = Stage::Replaying(Replaying::start(&mut self.storage, found, partition));
-    }
-
     /// `partition` names one of the partition directories, if there are any.
     fn on_found(&mut self, found: Found, partition: Option<String>) {
         let meta = found.meta.clone();
@@ -88,25 +89,22 @@ impl Broker {
         if meta.is_none()
             && let Some(name) = partition.as_deref().or(metadata_log)
         {
-            return self.fail(format!(
-                "{name} has data, but meta.properties is missing; it holds this node's identity, so restore it from a backup, \
-                 or set log.dirs to an empty directory"
-            ));
+            return self.fail(identity_missing(name));
         }
         let may_be_unsynced = partition.is_none() && is_only_identity(&found);
+        let set_aside = repairing::set_aside_log(&found).filter(|_| !self.config.is_alone());
         let logs = self.replicas.logs();
-        if let Err(message) = logs.load(found) {
-            return self.fail(message);
-        }
+        self.outputs
+            .extend(logs.load(found).into_iter().map(Output::Event));
         let checkpoint =
             (logs.metadata_recovery_point() > 0).then(|| files::RECOVERY_POINT.to_owned());
         match meta {
-            Some(meta) if meta.node_id == self.config.node_id && may_be_unsynced => {
+            Some(meta) if meta.node_id == self.config.node_id && may_be_unsynced && set_aside.is_none() => {
                 self.stage = Stage::Identifying;
                 logs.rewrite_identity(&mut self.storage);
             }
             Some(meta) if meta.node_id == self.config.node_id => {
-                self.join(&meta, false, partition.or(checkpoint));
+                self.join(&meta, false, set_aside.or(partition).or(checkpoint));
             }
             Some(meta) => self.fail(format!(
                 "the log directory belongs to node {}, but node.id is {}: restore the original node.id, or set log.dirs to \
@@ -177,4 +175,18 @@ fn is_only_identity(found: &Found) -> bool {
         entry.name == files::META_PROPERTIES && entry.kind == EntryKind::File { len }
     };
     !later_files.iter().any(|name| found.has(name)) && found.entries.iter().any(is_own)
+}
+
+fn replay_journal(broker: &mut Broker, found: Found, partition: Option<String>) {
+    if !needs_replay(&found, broker.config.node_id) {
+        return broker.on_found(found, partition);
+    }
+    broker.stage = Stage::Replaying(Replaying::start(&mut broker.storage, found, partition));
+}
+
+fn identity_missing(name: &str) -> String {
+    format!(
+        "{name} has data, but meta.properties is missing; it holds this node's identity, so restore it from a backup, \
+         or set log.dirs to an empty directory"
+    )
 }

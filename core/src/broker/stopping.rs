@@ -69,6 +69,7 @@ impl Broker {
             Stage::Stopping(_) => return,
             Stage::Reading(_)
             | Stage::Replaying(_)
+            | Stage::Repairing(_)
             | Stage::Identifying
             | Stage::Joining
             | Stage::Unmarking { .. }

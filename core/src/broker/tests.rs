@@ -560,11 +560,18 @@ fn first_start_that_died_over_its_meta_properties_is_repeated() {
 }
 
 #[test]
-fn damaged_meta_properties_of_a_used_directory_is_refused() {
+fn corrupt_meta_properties_is_restored_from_its_backup_or_rejected() {
     let host = Host::start(Disk::default(), 1, &[]);
     let mut disk = host.stop();
     let content = disk.files.get_mut("meta.properties").unwrap();
+    let intact = content.clone();
     content.truncate(20);
+    let mut disk = Host::start(disk, 2, &[]).stop();
+    assert_eq!(disk.files["meta.properties"], intact);
+
+    for name in ["meta.properties", "meta.properties.backup"] {
+        disk.files.get_mut(name).unwrap().truncate(20);
+    }
     let host = Host::start(disk, 2, &[]);
     assert!(host.stopped);
     assert!(!host.events.contains(&Event::Ready), "{:?}", host.events);

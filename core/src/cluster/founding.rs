@@ -9,6 +9,7 @@ use crate::{
         records::{EndpointV1, Record, ScramCredentialV1, VoterV1},
     },
     ids::Uuid,
+    logdir::names,
     raft::{Endpoint, PeerSettings, RaftConfig, Voter, VoterSet},
     security::initial_users,
 };
@@ -24,7 +25,12 @@ pub(super) fn raft_config(
     let mut raft = RaftConfig::new(String::new(), check_cluster, voters(config));
     raft.cluster_id.clone_from(&config.meta.cluster_id);
     raft.seed = config.seed;
-    raft.recovery_point = config.recovery_point;
+    // The checkpoint may still describe the log that was set aside.
+    raft.recovery_point = if was_reset(config) {
+        0
+    } else {
+        config.recovery_point
+    };
     raft.is_new_identity = config.is_new;
     if !config.broker.is_alone() {
         raft.bootstrap_records = encode(&first_records(config, founding_id)).unwrap_or_default();
@@ -52,8 +58,16 @@ pub(super) fn peer_settings(config: &ClusterConfig<'_>) -> PeerSettings {
     PeerSettings {
         snapshot_chunk_bytes: number(config, "controller.quorum.fetch.snapshot.max.bytes"),
         cluster_data: config.cluster_data.clone(),
+        was_reset: was_reset(config),
         ..Addresses::new(config.broker).peer_settings(config.broker)
     }
+}
+
+fn was_reset(config: &ClusterConfig<'_>) -> bool {
+    config
+        .cluster_data
+        .as_deref()
+        .is_some_and(names::is_corrupt_metadata_log)
 }
 
 fn number<T: TryFrom<i64>>(config: &ClusterConfig<'_>, name: &str) -> Option<T> {

@@ -7,6 +7,7 @@ use super::{
     registration::Standing,
 };
 use crate::{
+    controller::features::Capability,
     event::Event,
     ids::{NodeId, Offset},
     peer::{self, CallError},
@@ -151,9 +152,7 @@ impl Cluster {
                 self.knows_leader();
             }
             RaftEvent::SnapshotNeeded { at } => {
-                let records = encode(&self.controller.committed().to_snapshot_records())?;
-                let mut context = raft_context(self.planted, now, storage);
-                self.raft.write_snapshot(&mut context, at, records);
+                write_snapshot(self, now, storage, at)?;
             }
             RaftEvent::LostLeadership { .. } => self.controller.resign(),
             RaftEvent::LeaderChanged { leader, .. } => {
@@ -240,4 +239,19 @@ impl Cluster {
         self.errands
             .has(|purpose| matches!(purpose, Purpose::Heartbeat))
     }
+}
+
+fn write_snapshot(
+    cluster: &mut Cluster,
+    now: Now,
+    storage: &mut StorageQueue,
+    at: Offset,
+) -> Result<(), String> {
+    if cluster.image().supports(Capability::Checksums) {
+        cluster.raft.store_snapshot_offsets();
+    }
+    let records = encode(&cluster.controller.committed().to_snapshot_records())?;
+    let mut context = raft_context(cluster.planted, now, storage);
+    cluster.raft.write_snapshot(&mut context, at, records);
+    Ok(())
 }

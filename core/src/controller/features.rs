@@ -132,6 +132,8 @@ pub(crate) enum Capability {
     Journal,
     /// Share groups, their configs and `__share_group_state`.
     ShareGroups,
+    /// Checksums in checkpoints, offsets in snapshots, filler batches and the backup of `meta.properties`.
+    Checksums,
 }
 
 impl Capability {
@@ -150,6 +152,7 @@ impl Capability {
             Self::LogComparison => ("elections by log comparison", METADATA_VERSION, 4),
             Self::RemovalOffset => ("removal offsets", METADATA_VERSION, 4),
             Self::Journal => ("journaled appends", METADATA_VERSION, 4),
+            Self::Checksums => ("checksummed checkpoints", METADATA_VERSION, 5),
             Self::ShareGroups => ("share groups", SHARE_VERSION, 1),
             Self::Groups => ("consumer groups", METADATA_VERSION, 2),
             Self::ConsumerProtocol => ("groups with group.protocol=consumer", GROUP_VERSION, 1),

@@ -520,4 +520,11 @@ pub enum Event {
     },
     /// A stalled disk completes operations again.
     DiskRecovered,
+    /// A file is corrupt or missing, and the node does without it.
+    FileCorrupt {
+        /// The file.
+        file: FilePath,
+        /// What the node does instead.
+        remedy: String,
+    },
 }

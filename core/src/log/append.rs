@@ -42,8 +42,7 @@ impl Writer<'_> {
         self.reader.cache_batch(facts, &data);
         self.journal_tail.push(end..facts.next(), &data);
         let write = self.segments.append(&mut self.env, facts, data);
-        self.reader
-            .index_batch(facts, write.segment(), write.position());
+        self.reader.index_batch(self.env.now.instant, facts, &write);
         self.durability.on_append(write, facts);
     }
 

@@ -3,14 +3,21 @@
 //! Offset checkpoints (`recovery-point-offset-checkpoint`, `log-start-offset-checkpoint`,
 //! `replication-offset-checkpoint`) hold `topic partition offset`; `leader-epoch-checkpoint` holds `epoch offset`. The
 //! parser checks the count, so it detects a truncated file. Its allocations are bounded by the file size.
+//!
+//! From feature level 5 the last entry is `#crc32c 0 N`, with the CRC-32C of the entries before it. It has the form of an offset
+//! entry, so that an earlier release gets as far as reporting the level.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::ids::{Epoch, Offset, TopicName, TopicPartition};
 
+pub(crate) const LOG_START_FILE: &str = "log-start-offset-checkpoint";
+
 /// The version that Kafka and Seedlog write.
 const VERSION: &str = "0";
+/// No topic has this name.
+const CHECKSUM: &str = "#crc32c 0 ";
 
 /// Why a checkpoint file cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -55,6 +62,10 @@ pub fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<TopicPartition, Offset>, C
         let [topic, partition, offset] = fields else {
             return None;
         };
+        // A corrupt checksum entry must not pass for a partition.
+        if topic.starts_with('#') {
+            return None;
+        }
         let partition = TopicPartition {
             topic: TopicName::new(topic),
             partition: partition.parse().ok()?,
@@ -97,6 +108,26 @@ pub fn parse_epochs(bytes: &[u8]) -> Result<Vec<(Epoch, Offset)>, CheckpointErro
     Ok(entries)
 }
 
+/// Adds the checksum entry to an encoded checkpoint.
+pub(crate) fn with_checksum(text: &str) -> String {
+    let entries = entries_of(text);
+    let crc = crc32c::crc32c(entries.as_bytes());
+    format!(
+        "{}{entries}{CHECKSUM}{crc}\n",
+        header(entries.lines().count() + 1)
+    )
+}
+
+/// Returns whether a checkpoint has a checksum entry. Parsing verifies it.
+pub(crate) fn has_checksum(bytes: &[u8]) -> bool {
+    let last = bytes.rsplit(|byte| *byte == b'\n').nth(1);
+    last.is_some_and(|line| line.starts_with(CHECKSUM.as_bytes()))
+}
+
+fn entries_of(text: &str) -> &str {
+    text.splitn(3, '\n').nth(2).unwrap_or_default()
+}
+
 fn header(count: usize) -> String {
     format!("{VERSION}\n{count}\n")
 }
@@ -116,13 +147,25 @@ fn parse_lines(
     if lines.next() != Some(VERSION) {
         return Err(CheckpointError::Version);
     }
-    let count: usize = lines
+    let mut count: usize = lines
         .next()
         .and_then(|count| count.parse().ok())
         .ok_or(CheckpointError::Count)?;
     // Require the final newline: a truncated number would still parse.
     if count > 0 && !text.ends_with('\n') {
         return Err(CheckpointError::CountMismatch);
+    }
+    if has_checksum(bytes) {
+        let last = lines.next_back().unwrap_or_default();
+        if text
+            .get(..text.len() - last.len() - 1)
+            .is_none_or(|covered| with_checksum(covered) != text)
+        {
+            return Err(CheckpointError::Line {
+                line: count.saturating_add(2),
+            });
+        }
+        count -= 1;
     }
     let mut seen = 0_usize;
     for (at, entry) in lines.enumerate() {

@@ -3,11 +3,12 @@
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 const VERSION: i16 = 1;
+pub(super) const HEADER_BYTES: usize = 10;
 
 /// Wraps concatenated entries of `entry_bytes` each.
 pub(super) fn encode(entries: &[u8], entry_bytes: usize) -> Bytes {
     let count = u32::try_from(entries.len() / entry_bytes).unwrap_or(u32::MAX);
-    let mut file = Vec::with_capacity(10 + entries.len());
+    let mut file = Vec::with_capacity(HEADER_BYTES + entries.len());
     file.put_i16(VERSION);
     file.put_u32(crc32c::crc32c_append(
         crc32c::crc32c(&count.to_be_bytes()),

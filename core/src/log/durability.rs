@@ -176,9 +176,13 @@ impl Durability {
 
     pub(super) fn on_recovered(&mut self, end: Offset) {
         assert!(self.writes.is_empty(), "nothing is appended in recovery");
-        (self.end, self.written_end) = (end, end);
+        self.set_readable_end(end);
         (self.flushed.end, self.flushed.in_place) = (end, end);
         self.is_recovered = true;
+    }
+
+    pub(super) const fn set_readable_end(&mut self, end: Offset) {
+        (self.end, self.written_end) = (end, end);
     }
 
     pub(super) fn start_flush(

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
+    Integrity,
     config::LogConfig,
     event::LogEvent,
     recovery::Slot,
@@ -30,6 +31,7 @@ pub(super) struct Env<'a> {
     pub(super) pending: &'a mut PendingOps,
     pub(super) is_open: bool,
     pub(super) may_have_gaps: bool,
+    pub(super) integrity: Integrity,
 }
 
 impl Env<'_> {
@@ -44,6 +46,11 @@ impl Env<'_> {
 
     pub(super) fn emit(&mut self, event: Event) {
         self.events.push(LogEvent::Notice(event));
+    }
+
+    pub(super) fn report_corrupt(&mut self, file: FilePath, remedy: impl Into<String>) {
+        let remedy = remedy.into();
+        self.emit(Event::FileCorrupt { file, remedy });
     }
 
     /// Returns the path of a file of the segment at `base`.

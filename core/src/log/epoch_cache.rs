@@ -80,6 +80,24 @@ impl EpochCache {
         below.checked_sub(1).map(|at| self.entries[at].0)
     }
 
+    /// Returns the lowest offset to which `other` assigns another epoch. Below its first entry, the cache has no opinion.
+    pub(super) fn first_difference(&self, other: &[(Epoch, Offset)]) -> Option<Offset> {
+        let start = self.earliest().map_or(0, |(_, start)| start);
+        let skipped = other
+            .partition_point(|(_, first)| *first <= start)
+            .saturating_sub(1);
+        let mut other = other[skipped..]
+            .iter()
+            .map(|&(epoch, first)| (epoch, first.max(start)));
+        for &own in &self.entries {
+            match other.next() {
+                Some(entry) if entry == own => {}
+                entry => return Some(entry.map_or(own.1, |(_, first)| first.min(own.1))),
+            }
+        }
+        other.next().map(|(_, first)| first)
+    }
+
     pub(super) fn earliest(&self) -> Option<(Epoch, Offset)> {
         self.entries.first().copied()
     }

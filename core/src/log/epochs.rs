@@ -7,7 +7,7 @@ use std::ops::{Deref, Range};
 
 use super::{
     Log, LogContext, LogEvent,
-    checkpoint::encode_epochs,
+    checkpoint::{encode_epochs, with_checksum},
     durability::Durability,
     env::{Env, Pending, overwrite},
     epoch_cache::EpochCache,
@@ -18,7 +18,7 @@ use crate::{
     storage::{FaultKind, FileId, FileOp, Generation, OpResult, StorageFault, SyncTarget},
 };
 
-pub(super) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
+pub(crate) const EPOCH_FILE: &str = "leader-epoch-checkpoint";
 const TEMPORARY_FILE: &str = "leader-epoch-checkpoint.tmp";
 
 /// Dereferences to the cache. Outside recovery, every change to it schedules a checkpoint.
@@ -130,7 +130,11 @@ impl Epochs {
         } else {
             TEMPORARY_FILE
         };
-        for op in overwrite(file, env.dir.join(name), encode_epochs(&entries)) {
+        let mut text = encode_epochs(&entries);
+        if env.integrity.writes_checksums {
+            text = with_checksum(&text);
+        }
+        for op in overwrite(file, env.dir.join(name), text) {
             env.submit(op, Pending::Epochs);
         }
         self.write = Some(Write {
@@ -189,13 +193,22 @@ impl Epochs {
         }
     }
 
-    /// Returns the start offset of the first epoch that is not durable.
+    /// Returns the lowest offset whose epoch a crash could leave missing or wrong in the file.
     pub(super) fn first_unrecorded(&self) -> Option<Offset> {
-        let is_durable = |(epoch, start): &(Epoch, Offset)| {
-            let found = self.durable.binary_search_by_key(epoch, |entry| entry.0);
-            found.is_ok_and(|at| self.durable[at].1 <= *start)
-        };
-        Some(self.entries().iter().find(|entry| !is_durable(entry))?.1)
+        let files = self
+            .write
+            .iter()
+            .map(|write| &write.entries)
+            .chain([&self.durable]);
+        files.filter_map(|file| self.first_difference(file)).min()
+    }
+
+    /// Limits a flushed offset to the batches that recovery may check against the file.
+    pub(super) fn limit_checkpoint(&self, offset: Offset) -> Offset {
+        if self.is_idle() {
+            return offset;
+        }
+        offset.min(self.first_unrecorded().unwrap_or(offset))
     }
 
     pub(super) const fn is_idle(&self) -> bool {

@@ -91,11 +91,12 @@ impl Log {
             .recovery_point(self.segments(), self.epochs(), self.producer_state())
     }
 
-    /// Returns the highest flushed offset that may be checkpointed: the records below it are durable, and no removed one
-    /// can reappear.
+    /// Returns the highest flushed offset that may be checkpointed: the records below it and their epochs are durable, and no
+    /// removed one can reappear.
     #[must_use]
     pub fn synced_mark(&self) -> Offset {
-        self.durability().limit_checkpoint(self.flushed_end())
+        self.durability()
+            .limit_checkpoint(self.epochs().limit_checkpoint(self.flushed_end()))
     }
 
     /// Returns whether a power loss could still undo a full truncation, so that a flush is needed.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{
+    Integrity,
     append::Writer,
     cleaner::Cleaner,
     config::{LogConfig, OpenHint},
@@ -14,7 +15,7 @@ use super::{
     journaling::JournalTail,
     probe::LogState,
     producers::Producers,
-    read::Reader,
+    read::{Reader, verify_batches},
     recovery::{Progress, Recovery},
     segments::Segments,
     side_files::{Failure, Io, SideFiles},
@@ -51,6 +52,7 @@ pub struct Log {
     identity: Identity,
     config: Arc<LogConfig>,
     planted: PlantedSet,
+    pub(crate) integrity: Integrity,
     state: State,
     pending: PendingOps,
     segments: Segments,
@@ -82,6 +84,7 @@ impl Log {
             },
             config,
             planted: PlantedSet::NONE,
+            integrity: Integrity::default(),
             state: State::Closed(hint),
             pending: PendingOps::default(),
             segments: Segments::new(hint.log_start),
@@ -201,6 +204,7 @@ impl Log {
                 self.side_files(cx).load(&listing, cleaner_checkpoint);
                 return self.run_recovery(cx);
             }
+            Progress::Verify(offsets) => verify_batches(self, cx, &offsets),
             Progress::Foreign { is_empty } => {
                 self.state = State::Deleted;
                 self.pending.abandon_all();
@@ -215,6 +219,14 @@ impl Log {
             }
         }
         Ok(())
+    }
+
+    pub(super) fn on_boundary_read(&mut self, cx: &mut LogContext<'_>, has_wrong_epoch: bool) {
+        let recovery = self.split(cx).0.expect("the log is opening");
+        recovery.on_boundary_read(has_wrong_epoch);
+        if let Err(failure) = self.run_recovery(cx) {
+            self.go_offline(cx, failure);
+        }
     }
 
     /// Puts the log in service once the producer state is loaded.
@@ -344,6 +356,7 @@ impl Log {
                 planted: cx.planted,
                 is_open: self.is_open(),
                 may_have_gaps: self.may_have_gaps(),
+                integrity: self.integrity,
                 partition: &self.identity.partition,
                 dir: &self.identity.dir,
                 owner: self.identity.owner,
@@ -374,6 +387,7 @@ impl Log {
                 partition: &self.identity.partition,
                 segments: &self.segments,
                 is_compacted: self.may_have_gaps(),
+                writes_checksums: self.integrity.writes_checksums,
                 now_ms: cx.now.wall.as_millis(),
                 planted: cx.planted,
             },

@@ -13,6 +13,7 @@ use crate::ids::Offset;
 use super::{
     index_progress::Progress,
     offset_index::{OFFSET_ENTRY_BYTES, OffsetEntry},
+    scan::BatchMetadata,
     segment::FileKind,
     time_index::{TIME_ENTRY_BYTES, TimeEntry},
 };
@@ -47,6 +48,19 @@ pub(super) struct MemoryIndex {
     pub(super) time_file: Progress,
     /// The number of offset entries whose time entries are submitted, written and durable.
     covered: Progress,
+}
+
+impl MaxTimestamp {
+    /// Returns whether this can be the largest timestamp of a run of batches that includes `batch`.
+    pub(super) const fn agrees_with(self, batch: &BatchMetadata) -> bool {
+        if self.timestamp < 0 || self.offset < batch.base {
+            batch.max_timestamp <= self.timestamp
+        } else if batch.last < self.offset {
+            batch.max_timestamp < self.timestamp
+        } else {
+            batch.last == self.offset && batch.max_timestamp == self.timestamp
+        }
+    }
 }
 
 impl MemoryIndex {

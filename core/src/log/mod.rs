@@ -47,6 +47,7 @@ mod flush;
 mod flush_set;
 mod index_progress;
 mod index_search;
+mod integrity;
 pub(crate) mod journaling;
 mod machine;
 mod memory_index;
@@ -63,7 +64,7 @@ mod segments;
 mod side_files;
 mod time_index;
 mod truncate;
-mod verified;
+
 mod write_times;
 
 #[cfg(test)]
@@ -71,11 +72,13 @@ pub(crate) mod tests;
 
 pub(crate) use cleaner::{MapBudget, Removals};
 pub use config::{LogConfig, OpenHint};
+pub(crate) use epochs::EPOCH_FILE;
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,
 };
 pub use flush_set::{FlushSet, PendingFlush};
+pub(crate) use integrity::{Integrity, Replicas};
 pub(crate) use journaling::{JournalEntry, PendingCommit};
 pub use machine::Log;
 pub use probe::{LogProbe, LogState};
@@ -84,7 +87,7 @@ pub(crate) use producers::tests::sequenced_batch;
 pub(crate) use producers::{SequenceError, Sequenced};
 pub(crate) use read::{RECORDS_BYTES_MAX, ScrubStep};
 pub use scan::HEADER_BYTES;
-pub(crate) use segment::{is_log_file, segment_name};
+pub(crate) use segment::{is_log_file, segment_base, segment_name};
 pub use segments::set_aside_name;
 #[doc(hidden)]
 pub use {PendingFlush as FlushMark, set_aside_name as folder_name};

@@ -24,6 +24,12 @@ pub fn parse(bytes: &[u8]) -> Option<Uuid> {
     (id != Uuid::ZERO).then_some(id)
 }
 
+/// Returns whether `found` is `expected`, or a corrupt form of it. Two random ids do not share 12 of their 16 bytes.
+pub(crate) fn is_same_topic(found: Uuid, expected: Uuid) -> bool {
+    let pairs = found.0.into_iter().zip(expected.0);
+    pairs.filter(|(one, other)| one == other).count() >= 12
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,7 @@ use crate::{
 /// The size of a batch header.
 pub const HEADER_BYTES: usize = HEADER_SIZE;
 
+const HEADER_LEN: u32 = 61;
 const CRC_POSITION: usize = 17;
 const ATTRIBUTES_POSITION: usize = 21;
 
@@ -78,7 +79,7 @@ pub(super) enum Parsed {
 /// Parses the first batch of `bytes`. The file has `file_left` bytes from this position.
 pub(super) fn parse_batch(bytes: &[u8], file_left: u64) -> Parsed {
     let need = if bytes.len() < HEADER_BYTES {
-        61
+        HEADER_LEN
     } else {
         match BatchMetadata::read(bytes) {
             None => return Parsed::Invalid,
@@ -135,6 +136,27 @@ impl BatchOrder {
     /// Returns the expected base offset, if known.
     pub(super) const fn next(&self) -> Option<Offset> {
         self.next
+    }
+
+    /// Returns the start of the offset gap before `batch`. Such a batch may have a corrupt base offset, which only the batch
+    /// after it can show.
+    pub(super) fn gap_before(&self, batch: &BatchMetadata) -> Option<Offset> {
+        self.next
+            .filter(|next| self.allows_gaps && *next < batch.base)
+    }
+
+    /// As [`parse_batch`], but a batch after a gap is incomplete without the next header.
+    pub(super) fn parse(&self, bytes: &[u8], file_left: u64) -> Parsed {
+        let parsed = parse_batch(bytes, file_left);
+        if let Parsed::Batch(batch) = &parsed
+            && self.gap_before(batch).is_some()
+        {
+            let need = batch.size.saturating_add(HEADER_LEN);
+            if bytes.len() < need as usize && u64::from(need) <= file_left {
+                return Parsed::Incomplete { need };
+            }
+        }
+        parsed
     }
 
     /// Advances past `batch`; returns false if its offsets or leader epoch are out of order.

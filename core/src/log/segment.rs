@@ -12,7 +12,6 @@ use super::{
     offset_index::OFFSET_ENTRY_BYTES,
     scan::BatchMetadata,
     time_index::TIME_ENTRY_BYTES,
-    verified::Verified,
 };
 
 /// Which of a segment's files.
@@ -52,6 +51,12 @@ pub(super) fn file_name(base: Offset, kind: FileKind) -> String {
 
 pub(crate) fn segment_name(base: Offset) -> String {
     file_name(base, FileKind::Log)
+}
+
+/// Returns the base offset in the name of a `.log` file.
+pub(crate) fn segment_base(name: &str) -> Option<Offset> {
+    let (base, suffix) = parse_name(name)?;
+    (suffix == FileKind::Log.suffix()).then_some(base)
 }
 
 /// Splits a file name into its base offset and suffix.
@@ -121,7 +126,7 @@ pub(super) struct Segment {
     pub(super) size: u32,
     /// Bytes known to be in the page cache, without gaps.
     pub(super) written: u32,
-    pub(super) verified: Verified,
+
     /// Wall time of creation, or of opening.
     pub(super) created: Timestamp,
     /// Wall time of the last append since the log was opened.
@@ -130,6 +135,8 @@ pub(super) struct Segment {
     pub(super) first_timestamp: Option<i64>,
     /// The largest timestamp, once known.
     pub(super) max: Option<MaxTimestamp>,
+    /// `max` came from the time index file, and no batch has confirmed it.
+    pub(super) is_max_unconfirmed: bool,
     /// The largest timestamp in the batches that predate this process; `None` until they are read.
     pub(super) found_max: Option<i64>,
     pub(super) indexes: Indexes,
@@ -144,11 +151,12 @@ impl Segment {
             time_index: Handle::default(),
             size: 0,
             written: 0,
-            verified: Verified::ALL,
+
             created,
             last_write: None,
             first_timestamp: None,
             max: None,
+            is_max_unconfirmed: false,
             found_max: Some(-1),
             indexes: Indexes::Memory(Box::new(MemoryIndex::new(base))),
         }
@@ -211,7 +219,7 @@ impl Segment {
         if !index.is_durable() || self.written < self.size {
             return false;
         }
-        self.max = Some(index.max());
+        (self.max, self.is_max_unconfirmed) = (Some(index.max()), false);
         self.indexes = Indexes::Files { offsets, times };
         true
     }

@@ -32,6 +32,7 @@ pub(super) struct Io<'a> {
     pub(super) partition: &'a TopicPartition,
     pub(super) segments: &'a Segments,
     pub(super) is_compacted: bool,
+    pub(super) writes_checksums: bool,
     pub(super) now_ms: i64,
     pub(super) planted: PlantedSet,
     pub(super) events: &'a mut Vec<LogEvent>,

@@ -17,7 +17,7 @@ pub const SYNCED_MARKS: &str = "synced-marks";
 /// Name of the journal; Kafka has none.
 pub const JOURNAL: &str = "journal";
 /// Name of the checkpoint of log starts.
-pub const LOG_START: &str = "log-start-offset-checkpoint";
+pub const LOG_START: &str = crate::log::checkpoint::LOG_START_FILE;
 /// Name of the checkpoint of high watermarks.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 

@@ -1,6 +1,6 @@
 //! Recognises the directory names that Seedlog writes. A log directory may hold anything else as well.
 
-use crate::ids::{TopicName, TopicPartition};
+use crate::ids::{TopicName, TopicPartition, Uuid};
 
 /// The directory of the metadata log.
 pub(crate) const METADATA_LOG: &str = "__cluster_metadata-0";
@@ -25,6 +25,16 @@ pub(crate) fn is_deleted_partition(name: &str) -> bool {
         .is_some_and(|(name, id)| {
             id.len() == 32 && id.bytes().all(is_hex) && partition(name).is_some()
         })
+}
+
+/// Names a metadata log that is set aside.
+pub(crate) fn corrupt_metadata_log(id: Uuid) -> String {
+    format!("{METADATA_LOG}.{:032x}-corrupt", u128::from_be_bytes(id.0))
+}
+
+pub(crate) fn is_corrupt_metadata_log(name: &str) -> bool {
+    name.strip_prefix(METADATA_LOG)
+        .is_some_and(|rest| rest.starts_with('.') && rest.ends_with("-corrupt"))
 }
 
 #[cfg(test)]

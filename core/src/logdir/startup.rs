@@ -3,7 +3,9 @@
 use bytes::Bytes;
 
 use super::{
+    IDENTITY_BACKUP,
     files::{self, MetaProperties},
+    identity_backup,
     names::{self, METADATA_LOG},
 };
 use crate::{
@@ -24,13 +26,14 @@ const META_PROPERTIES_NEW: &str = "meta.properties.tmp";
 /// What some file systems have at their top.
 const LOST_AND_FOUND: &str = "lost+found";
 
-const NAMES: [&str; 6] = [
+const NAMES: [&str; 7] = [
     files::META_PROPERTIES,
     files::CLEAN_SHUTDOWN,
     files::RECOVERY_POINT,
     files::LOG_START,
     files::HIGH_WATERMARK,
     files::SYNCED_MARKS,
+    IDENTITY_BACKUP,
 ];
 
 /// What was found in a log directory.
@@ -88,7 +91,7 @@ enum Step {
     Listing(OpId),
     Reading {
         files: Vec<(usize, ReadFile)>,
-        contents: [Option<Bytes>; NAMES.len()],
+        contents: Box<[Option<Bytes>; NAMES.len()]>,
     },
     /// Lists the entry at this index, whose name is that of a partition.
     Probing(OpId, usize),
@@ -108,6 +111,7 @@ pub struct Startup {
     is_alone: bool,
     step: Step,
     found: Found,
+    backup: Option<MetaProperties>,
 }
 
 impl Startup {
@@ -127,6 +131,7 @@ impl Startup {
             is_alone,
             step: Step::Listing(list),
             found: Found::default(),
+            backup: None,
         }
     }
 
@@ -159,6 +164,11 @@ impl Startup {
     /// Returns the name of one partition's directory, if there is any. Valid once everything is read.
     pub(crate) fn partition(&self) -> Option<&str> {
         self.partition.as_deref()
+    }
+
+    /// Returns the identity in a valid backup of `meta.properties`. Valid once everything is read.
+    pub(crate) const fn backup(&self) -> Option<&MetaProperties> {
+        self.backup.as_ref()
     }
 
     /// Lists the next directory that may be a partition's, or finishes if there is none.
@@ -253,12 +263,15 @@ impl Startup {
             log_starts,
             high_watermarks,
             synced_marks,
-        ] = std::mem::take(contents);
+            backup,
+        ] = *std::mem::take(contents);
+        self.backup = backup.as_deref().and_then(identity_backup::parse);
         self.found.meta = match meta.as_deref().map(MetaProperties::parse) {
             Some(Ok(meta)) => Some(meta),
             // The first start ended while it wrote the file: nothing was built on it but, perhaps, a metadata log that was not
             // founded either, which its own start sees to.
             Some(Err(_)) if self.holds_nothing_else() => None,
+            Some(Err(_)) if self.backup.is_some() => None,
             Some(Err(error)) => return Err(error.into()),
             None => None,
         };
@@ -276,7 +289,7 @@ impl Startup {
         let is_nothing = |name: &str| {
             matches!(
                 name,
-                files::META_PROPERTIES | META_PROPERTIES_NEW | LOST_AND_FOUND
+                files::META_PROPERTIES | META_PROPERTIES_NEW | IDENTITY_BACKUP | LOST_AND_FOUND
             ) || (self.is_alone && name == METADATA_LOG)
         };
         self.found

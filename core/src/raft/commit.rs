@@ -110,6 +110,8 @@ impl Raft {
         if self.high_watermark == before {
             return;
         }
+        // The slower voters have yet to fetch what was just committed.
+        self.log.evict_below(before);
         let has_begun = matches!(&self.role, Role::Leader(leader) if leader.has_begun);
         if has_begun && self.high_watermark >= self.announce_from && self.announced.is_none() {
             self.announce();
@@ -168,6 +170,11 @@ impl Raft {
             .push_back(RaftEvent::SnapshotNeeded { at: end_offset });
     }
 
+    /// Makes later snapshots hold their end offset, which feature level 5 permits.
+    pub(crate) const fn store_snapshot_offsets(&mut self) {
+        self.snapshots.stores_end_offset = true;
+    }
+
     /// Takes the host's state as it was at the point of [`RaftEvent::SnapshotNeeded`]. Without such a point, or for another
     /// one, nothing happens.
     pub fn write_snapshot(&mut self, cx: &mut RaftContext<'_>, at: Offset, records: Vec<Bytes>) {
@@ -183,7 +190,7 @@ impl Raft {
             records,
         };
         let now = Timestamp::from_millis(cx.now.wall.as_millis().max(0));
-        match snapshot.encode(asked.id, now) {
+        match snapshot.encode_with(asked.id, now, self.snapshots.stores_end_offset) {
             Ok(content) => self.snapshots.write(cx.storage, &asked, content),
             Err(error) => self.fail(&Refusal::Build(error)),
         }

@@ -23,6 +23,8 @@ pub(super) enum ControlRecord {
     SnapshotHeader {
         /// Timestamp of the last record in it.
         last_contained_log_timestamp: Timestamp,
+        /// The offset in the file's name. Seedlog only.
+        end_offset: Option<i64>,
     },
     /// A snapshot is complete.
     SnapshotFooter,
@@ -99,9 +101,17 @@ impl ControlRecord {
             }
             Self::SnapshotHeader {
                 last_contained_log_timestamp,
+                ..
             } => out.i64(last_contained_log_timestamp.as_millis()),
             Self::SnapshotFooter | Self::Voters(_) => {}
             Self::KraftVersion { version } => out.i16(*version),
+        }
+        if let Self::SnapshotHeader {
+            end_offset: Some(offset),
+            ..
+        } = self
+        {
+            return [&out.finish()[..], END_OFFSET_TAG, &offset.to_be_bytes()].concat();
         }
         out.no_tags();
         out.finish()
@@ -133,6 +143,10 @@ impl ControlRecord {
                 from.version(RECORD_VERSION)?;
                 Self::SnapshotHeader {
                     last_contained_log_timestamp: Timestamp::from_millis(from.i64()?),
+                    end_offset: value
+                        .split_last_chunk()
+                        .filter(|(rest, _)| rest.ends_with(END_OFFSET_TAG))
+                        .map(|(_, offset)| i64::from_be_bytes(*offset)),
                 }
             }
             ControlRecordType::SnapshotFooter => {
@@ -184,6 +198,9 @@ pub(super) const fn builder(base_offset: i64, epoch: Epoch) -> BatchBuilder {
 
 const RECORD_VERSION: i16 = 0;
 
+/// One tagged field, with tag 10000 and a length of 8 bytes.
+const END_OFFSET_TAG: &[u8] = &[1, 0x90, 0x4e, 8];
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -212,6 +229,7 @@ mod tests {
             ControlRecord::current_kraft_version(),
             ControlRecord::SnapshotHeader {
                 last_contained_log_timestamp: Timestamp::from_millis(5),
+                end_offset: Some(7),
             },
             ControlRecord::SnapshotFooter,
         ];

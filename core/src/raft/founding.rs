@@ -83,7 +83,9 @@ impl Raft {
     /// another one, in which all its partitions are strays.
     pub(super) fn check_may_be_empty(&self) -> Result<(), Refusal> {
         match &self.peers.cluster_data {
-            Some(found) if self.config.voters.get(self.local.key.id).is_some() => {
+            Some(found)
+                if !self.peers.was_reset && self.config.voters.get(self.local.key.id).is_some() =>
+            {
                 Err(Refusal::LogMissing {
                     folder: self.folder.clone(),
                     found: found.clone(),

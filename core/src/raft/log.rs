@@ -2,7 +2,7 @@
 
 use std::{mem, sync::Arc};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use crate::{
     batch::Batch,
@@ -10,14 +10,15 @@ use crate::{
     ids::{Epoch, Offset, TopicName, TopicPartition, Uuid},
     log::{
         AppendBatch, AppendError, FetchSlice, FlushSet, Log, LogConfig, LogContext, LogEvent,
-        OpenHint, PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest,
+        OpenHint, PendingFlush, ReadError, ReadId, ReadOutcome, ReadRequest, Replicas,
     },
-    storage::{Completion, FileOp, FilePath, OpId, OpResult, Owner, Part, StorageFault},
+    storage::{Completion, FilePath, OpId, Owner, StorageFault},
     time::Instant,
 };
 
 use super::{
     config::{RaftConfig, RaftContext},
+    follow::gather,
     synced_mark::SyncedMark,
 };
 
@@ -39,7 +40,7 @@ pub(super) struct MetadataLog {
     flush: Option<(OpId, PendingFlush)>,
     /// No sync before everything below is written: what belongs together shares one.
     flush_from: Offset,
-    read: Option<Read>,
+
     replaying: Option<ReadId>,
     next_read: u64,
 }
@@ -65,14 +66,6 @@ pub(super) enum Progress {
     Fault(FilePath, StorageFault),
     /// Something else happened.
     Other(LogEvent),
-}
-
-/// Batches being gathered from the file.
-#[derive(Debug)]
-struct Read {
-    parts: std::vec::IntoIter<Part>,
-    gathered: BytesMut,
-    waiting_for: Option<OpId>,
 }
 
 impl MetadataLog {
@@ -106,7 +99,9 @@ impl MetadataLog {
             ..OpenHint::default()
         };
         let mark = SyncedMark::new(owner, &folder);
-        let log = Log::new(Self::partition(), folder, owner, Arc::new(settings), hint);
+        let mut log = Log::new(Self::partition(), folder, owner, Arc::new(settings), hint);
+        log.integrity.replicas = Some(Replicas::of(config.voters.len()));
+        log.keep_unsettled(true);
         Self {
             owner,
             log,
@@ -114,7 +109,7 @@ impl MetadataLog {
             events: Vec::new(),
             flush: None,
             flush_from: 0,
-            read: None,
+
             replaying: None,
             next_read: 0,
         }
@@ -255,7 +250,7 @@ impl MetadataLog {
     pub(super) fn read(&mut self, cx: &mut RaftContext<'_>, offset: Offset) -> Option<Progress> {
         let (id, outcome) = self.begin_read(cx, offset, READ_BYTES);
         match outcome {
-            ReadOutcome::Ready(slice) => self.gather(cx, slice),
+            ReadOutcome::Ready(slice) => Some(Progress::Read(gather(slice.parts))),
             ReadOutcome::Pending => {
                 self.replaying = Some(id);
                 None
@@ -287,40 +282,22 @@ impl MetadataLog {
             max_bytes,
             min_one_batch: true,
             limit: self.log.end(),
-            settled: Offset::MAX,
+            // The log then returns verified bytes, and never a file range.
+            settled: 0,
             id,
         };
         let outcome = self.log.read(&mut context(cx, &mut self.events), request);
         (id, outcome)
     }
 
-    fn gather(&mut self, cx: &mut RaftContext<'_>, slice: FetchSlice) -> Option<Progress> {
-        self.read = Some(Read {
-            gathered: BytesMut::with_capacity(slice.size),
-            parts: slice.parts.into_iter(),
-            waiting_for: None,
-        });
-        self.gather_next(cx)
+    /// From here on the metadata is in memory, and a snapshot can stand in for a corrupt batch.
+    pub(super) const fn start_serving(&mut self) {
+        self.log.integrity.survives_corrupt_reads = true;
     }
 
-    fn gather_next(&mut self, cx: &mut RaftContext<'_>) -> Option<Progress> {
-        let read = self.read.as_mut()?;
-        for part in read.parts.by_ref() {
-            match part {
-                Part::Bytes(bytes) => read.gathered.extend_from_slice(&bytes),
-                Part::File(range) => {
-                    let op = FileOp::Read {
-                        file: range.file,
-                        at: range.at,
-                        len: range.len,
-                    };
-                    read.waiting_for = Some(cx.storage.submit(self.owner, op));
-                    return None;
-                }
-            }
-        }
-        let read = self.read.take()?;
-        Some(Progress::Read(read.gathered.freeze()))
+    /// Frees the batches below `offset` in the tail cache.
+    pub(super) fn evict_below(&mut self, offset: Offset) {
+        self.log.settle_below(offset);
     }
 
     /// Makes one sync cover everything appended so far that is not synced yet.
@@ -371,8 +348,6 @@ impl MetadataLog {
                 Ok(false) => {}
                 Err(fault) => progress.push(Progress::Fault(self.mark.path().clone(), fault)),
             }
-        } else if self.read.as_ref().and_then(|read| read.waiting_for) == Some(completion.id) {
-            progress.extend(self.on_read(cx, completion.result));
         } else {
             self.log
                 .on_completion(&mut context(cx, &mut self.events), completion);
@@ -387,25 +362,6 @@ impl MetadataLog {
         self.mark.advance(cx.storage, cx.now, synced);
     }
 
-    fn on_read(
-        &mut self,
-        cx: &mut RaftContext<'_>,
-        result: Result<OpResult, StorageFault>,
-    ) -> Option<Progress> {
-        match result {
-            Ok(result) => {
-                let read = self.read.as_mut()?;
-                read.waiting_for = None;
-                read.gathered.extend_from_slice(&result.into_data());
-                self.gather_next(cx)
-            }
-            Err(fault) => {
-                self.read = None;
-                Some(Progress::Fault(self.log.dir().clone(), fault))
-            }
-        }
-    }
-
     /// Takes what the log said since the last time.
     pub(super) fn take_progress(&mut self, cx: &mut RaftContext<'_>) -> Vec<Progress> {
         let mut progress = Vec::new();
@@ -413,7 +369,7 @@ impl MetadataLog {
             match event {
                 LogEvent::Opened { .. } => progress.push(Progress::Opened),
                 LogEvent::ReadDone { id, result } if self.replaying == Some(id) => match result {
-                    Ok(slice) => progress.extend(self.gather(cx, slice)),
+                    Ok(slice) => progress.push(Progress::Read(gather(slice.parts))),
                     Err(error) => progress.push(Progress::ReadFailed(error)),
                 },
                 LogEvent::ReadDone { id, result } => progress.push(Progress::Served(id, result)),

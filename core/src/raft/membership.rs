@@ -33,6 +33,8 @@ pub(crate) struct PeerSettings {
     pub(crate) snapshot_chunk_bytes: Option<u32>,
     /// An entry of the log directory that shows it has been part of a cluster. Such a node never helps to bootstrap one.
     pub(crate) cluster_data: Option<String>,
+    /// A corrupt log was set aside, which explains an empty one.
+    pub(crate) was_reset: bool,
 }
 
 /// What this replica knows about its own membership, apart from the voter set.

@@ -86,6 +86,7 @@ mod quorum_state;
 mod refusal;
 mod replay;
 mod role;
+mod salvage;
 mod serve;
 mod snapshot;
 mod snapshots;
@@ -211,7 +212,7 @@ enum Phase {
     New,
     Loading(Box<Loading>),
     Running,
-    Failed,
+    Failed { is_corrupt: bool },
 }
 
 impl Raft {
@@ -279,11 +280,10 @@ impl Raft {
 
     /// Takes the end of one of this machine's file operations.
     pub fn on_completion(&mut self, cx: &mut RaftContext<'_>, completion: Completion) {
-        if matches!(self.phase, Phase::Failed) {
-            return;
+        if !matches!(self.phase, Phase::Failed { .. }) {
+            let taken = self.route(cx, completion);
+            self.finish(cx, taken);
         }
-        let taken = self.route(cx, completion);
-        self.finish(cx, taken);
     }
 
     /// Returns when [`Raft::on_timeout`] is next due.
@@ -397,7 +397,7 @@ impl Raft {
         if self.snapshots.awaits(completion.id) {
             return self.on_snapshot_written(cx, completion);
         }
-        let Some(completion) = self.on_piece_read(completion) else {
+        let Some(completion) = self.on_piece_read(cx, completion) else {
             return Ok(());
         };
         let Some(completion) = self.on_loading(cx, completion)? else {
@@ -436,11 +436,10 @@ impl Raft {
                 self.maybe_move_start(cx)
             }
             Progress::Read(bytes) => self.on_replayed(cx, &bytes),
+            // `LogEvent::Offline` follows, with the file.
+            Progress::ReadFailed(crate::log::ReadError::Offline) => Ok(()),
             Progress::ReadFailed(error) => Err(Refusal::Read { error }),
-            Progress::Served(id, result) => {
-                self.on_served(id, result);
-                Ok(())
-            }
+            Progress::Served(id, result) => self.on_served(cx, id, result),
             Progress::Lowered => self.on_lowered(cx),
             Progress::Truncated => self.on_truncated(cx),
             Progress::Fault(path, fault) => Err(Refusal::Storage { path, fault }),
@@ -488,13 +487,14 @@ impl Raft {
     }
 
     /// Stops for good and says why.
-    fn fail(&mut self, refusal: &Refusal) {
-        if matches!(self.phase, Phase::Failed) {
+    fn fail(&mut self, error: &Refusal) {
+        if matches!(self.phase, Phase::Failed { .. }) {
             return;
         }
-        self.phase = Phase::Failed;
+        let is_corrupt = matches!(self.phase, Phase::Loading(_)) && error.is_corruption();
+        self.phase = Phase::Failed { is_corrupt };
         self.events.push_back(RaftEvent::Fatal {
-            message: refusal.to_string(),
+            message: error.to_string(),
         });
     }
 }

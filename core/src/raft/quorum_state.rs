@@ -60,8 +60,10 @@ impl ElectionState {
     pub(super) fn decode(content: &[u8]) -> Result<Self, StateFault> {
         let text = std::str::from_utf8(content).map_err(|_| StateFault::Form)?;
         let text = text.strip_suffix('\n').unwrap_or(text);
-        // A file that was torn has no end.
-        if text.ends_with('}') && !text.contains(CHECKSUM) {
+        // Kafka's file ends with its version. A torn one has no end, and one with a corrupt checksum field ends with that.
+        let last_field = text.rsplit(',').next().unwrap_or_default();
+        let is_last = last_field.contains("data_version") && last_field.matches(':').count() == 1;
+        if text.ends_with('}') && !text.contains(CHECKSUM) && is_last {
             return Err(StateFault::Foreign);
         }
         let mut rest = text;

@@ -161,6 +161,27 @@ pub(super) enum Refusal {
     Read { error: ReadError },
 }
 
+impl Refusal {
+    /// Returns whether this replica's files are corrupt, as opposed to unreadable or another's.
+    pub(super) const fn is_corruption(&self) -> bool {
+        matches!(
+            self,
+            Self::State { .. }
+                | Self::StateMissing { .. }
+                | Self::StateBehind { .. }
+                | Self::Snapshot { .. }
+                | Self::Hole { .. }
+                | Self::LogShort { .. }
+                | Self::Damaged { .. }
+                | Self::Sequence { .. }
+                | Self::Offline {
+                    reason: OfflineReason::CORRUPT | OfflineReason::Missing,
+                    ..
+                }
+        )
+    }
+}
+
 /// A position in a file, where it is known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Position(pub(super) Option<u64>);

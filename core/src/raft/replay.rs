@@ -70,6 +70,8 @@ impl Raft {
         let snapshot = match decoded {
             Ok(snapshot) => snapshot,
             Err(fault) => {
+                self.events
+                    .push_back(self.snapshots.report(id, "it is skipped"));
                 self.snapshots.damaged(path);
                 if let Phase::Loading(loading) = &mut self.phase {
                     loading.damaged.get_or_insert((id, fault));

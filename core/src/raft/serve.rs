@@ -10,7 +10,7 @@ use crate::{
     log::{FetchSlice, ReadError, ReadId, ReadOutcome},
     planted::Planted,
     protocol::ErrorCode,
-    storage::{Completion, FileOp, OpId, Owner, Part},
+    storage::{Completion, FileOp, OpId, OpResult, Owner, Part},
     time::Instant,
 };
 
@@ -23,7 +23,7 @@ use super::{
     },
     refusal::Refusal,
     role::Role,
-    snapshot::SnapshotId,
+    snapshot::{Snapshot, SnapshotId},
 };
 
 /// No answer is larger; Kafka's limit for fetches of the quorum.
@@ -51,6 +51,7 @@ pub(super) struct PieceRead {
     read: OpId,
     ticket: PeerTicket,
     piece: SnapshotPiece,
+    len: u32,
 }
 
 impl Raft {
@@ -215,11 +216,30 @@ impl Raft {
     }
 
     /// Takes what was read for a fetch.
-    pub(super) fn on_served(&mut self, id: ReadId, result: Result<FetchSlice, ReadError>) {
-        if let Some(at) = self.reading.iter().position(|reading| reading.id == id) {
-            let reading = self.reading.swap_remove(at);
-            self.answer_slice(&reading.fetch, result);
+    pub(super) fn on_served(
+        &mut self,
+        cx: &RaftContext<'_>,
+        id: ReadId,
+        result: Result<FetchSlice, ReadError>,
+    ) -> Result<(), Refusal> {
+        let Some(at) = self.reading.iter().position(|reading| reading.id == id) else {
+            return Ok(());
+        };
+        let fetch = self.reading.swap_remove(at).fetch;
+        if let Err(error @ ReadError::Unreadable) = result {
+            let offset = fetch.request.fetch.end;
+            if let Some(id) = self.snapshots.latest().filter(|id| id.end_offset > offset) {
+                self.answer_fetch(fetch.ticket, ErrorCode::None, FetchNews::Snapshot(id));
+                return Ok(());
+            }
+            if offset >= self.high_watermark {
+                return Err(Refusal::Read { error });
+            }
+            self.snapshots.make_due();
+            self.maybe_ask_for_snapshot(cx);
         }
+        self.answer_slice(&fetch, result);
+        Ok(())
     }
 
     fn answer_slice(&mut self, fetch: &ParkedFetch, result: Result<FetchSlice, ReadError>) {
@@ -286,7 +306,8 @@ impl Raft {
         let read = FileOp::Read {
             file,
             at: request.position,
-            len,
+            // The first piece is sent only if the whole file is valid.
+            len: if request.position == 0 { left } else { len },
         };
         let owner = self.local.owner;
         let open = cx.storage.submit(owner, open);
@@ -297,11 +318,16 @@ impl Raft {
             read,
             ticket,
             piece,
+            len,
         });
     }
 
     /// Takes a completion of the reading of a piece, or gives it back.
-    pub(super) fn on_piece_read(&mut self, completion: Completion) -> Option<Completion> {
+    pub(super) fn on_piece_read(
+        &mut self,
+        cx: &RaftContext<'_>,
+        completion: Completion,
+    ) -> Option<Completion> {
         let id = completion.id;
         let Some(at) = self
             .pieces
@@ -310,23 +336,22 @@ impl Raft {
         else {
             return Some(completion);
         };
-        let is_open = self.pieces[at].open == id;
-        match completion.result {
-            Ok(_) if is_open => {}
-            Ok(result) => {
-                let PieceRead {
-                    ticket, mut piece, ..
-                } = self.pieces.swap_remove(at);
-                piece.bytes = parts(result.into_data());
-                self.answer(ticket, ErrorCode::None, ReplyBody::FetchSnapshot(piece));
-            }
-            Err(_) => {
-                // Removed meanwhile, because a later one has taken its place.
-                let PieceRead { ticket, piece, .. } = self.pieces.swap_remove(at);
-                let body = ReplyBody::FetchSnapshot(piece);
-                self.answer(ticket, ErrorCode::SnapshotNotFound, body);
-            }
+        if self.pieces[at].open == id && completion.result.is_ok() {
+            return None;
         }
+        let read = self.pieces.swap_remove(at);
+        let (ticket, snapshot) = (read.ticket, read.piece.snapshot);
+        let (error, piece) = read.finish(completion);
+        // An earlier snapshot may just have been removed.
+        if error != ErrorCode::None && self.snapshots.latest() == Some(snapshot) {
+            self.events.push_back(
+                self.snapshots
+                    .report(snapshot, "a new snapshot replaces it"),
+            );
+            self.snapshots.make_due();
+            self.maybe_ask_for_snapshot(cx);
+        }
+        self.answer(ticket, error, ReplyBody::FetchSnapshot(piece));
         None
     }
 
@@ -354,6 +379,21 @@ impl Raft {
     }
 }
 
-fn parts(bytes: Bytes) -> Vec<Part> {
-    vec![Part::Bytes(bytes)]
+impl PieceRead {
+    fn finish(mut self, completion: Completion) -> (ErrorCode, SnapshotPiece) {
+        let is_valid = |bytes: &Bytes| {
+            self.piece.position > 0 || Snapshot::decode(self.piece.snapshot, bytes).is_ok()
+        };
+        let Some(mut bytes) = completion
+            .result
+            .ok()
+            .map(OpResult::into_data)
+            .filter(is_valid)
+        else {
+            return (ErrorCode::SnapshotNotFound, self.piece);
+        };
+        bytes.truncate(self.len as usize);
+        self.piece.bytes = vec![Part::Bytes(bytes)];
+        (ErrorCode::None, self.piece)
+    }
 }

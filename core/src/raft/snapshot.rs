@@ -104,6 +104,15 @@ impl Snapshot {
     /// # Errors
     /// A record is larger than a batch may be.
     pub(super) fn encode(&self, id: SnapshotId, now: Timestamp) -> Result<Bytes, BuildError> {
+        self.encode_with(id, now, false)
+    }
+
+    pub(super) fn encode_with(
+        &self,
+        id: SnapshotId,
+        now: Timestamp,
+        stores_end_offset: bool,
+    ) -> Result<Bytes, BuildError> {
         let mut file = File {
             id,
             now,
@@ -113,6 +122,7 @@ impl Snapshot {
         file.control(vec![
             ControlRecord::SnapshotHeader {
                 last_contained_log_timestamp: self.last_timestamp,
+                end_offset: stores_end_offset.then_some(id.end_offset),
             },
             ControlRecord::current_kraft_version(),
             ControlRecord::Voters(self.voters.clone()),
@@ -150,6 +160,7 @@ impl Snapshot {
         let [
             ControlRecord::SnapshotHeader {
                 last_contained_log_timestamp,
+                end_offset,
             },
             ControlRecord::KraftVersion { .. },
             ControlRecord::Voters(voters),
@@ -157,6 +168,9 @@ impl Snapshot {
         else {
             return Err(SnapshotFault::Header);
         };
+        if end_offset.is_some_and(|offset| offset != id.end_offset) {
+            return Err(SnapshotFault::Sequence);
+        }
         let mut records = Vec::new();
         for content in entries {
             match content {

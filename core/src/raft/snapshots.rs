@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
+    event::Event,
     ids::Offset,
     storage::{AtomicFile, Completion, FileOp, FilePath, OpId, Owner, StorageFault, StorageQueue},
     time::{Instant, Timestamp},
 };
 
-use super::{config::RaftConfig, snapshot::SnapshotId, voters::VoterSet};
+use super::{RaftEvent, config::RaftConfig, snapshot::SnapshotId, voters::VoterSet};
 
 /// How often old snapshots are looked at while there is more than one.
 const CLEAN_INTERVAL_MS: u64 = 60_000;
@@ -19,7 +20,7 @@ const CLEAN_INTERVAL_MS: u64 = 60_000;
 #[derive(Debug)]
 pub(super) struct Snapshots {
     owner: Owner,
-    folder: FilePath,
+    directory: FilePath,
     kept: BTreeMap<SnapshotId, Kept>,
     /// Files that are no valid snapshots, left where they are until there is a newer one.
     damaged: Vec<FilePath>,
@@ -30,6 +31,7 @@ pub(super) struct Snapshots {
     bytes: u64,
     last_at: Instant,
     clean_at: Instant,
+    pub(super) stores_end_offset: bool,
 }
 
 /// A durable snapshot.
@@ -58,10 +60,10 @@ pub(super) struct Requested {
 }
 
 impl Snapshots {
-    pub(super) const fn new(owner: Owner, folder: FilePath) -> Self {
+    pub(super) const fn new(owner: Owner, directory: FilePath) -> Self {
         Self {
             owner,
-            folder,
+            directory,
             kept: BTreeMap::new(),
             damaged: Vec::new(),
             writing: None,
@@ -69,6 +71,7 @@ impl Snapshots {
             bytes: 0,
             last_at: Instant::ORIGIN,
             clean_at: Instant::ORIGIN,
+            stores_end_offset: false,
         }
     }
 
@@ -82,10 +85,22 @@ impl Snapshots {
         self.damaged.push(path);
     }
 
+    pub(super) fn report(&self, id: SnapshotId, remedy: &str) -> RaftEvent {
+        let (file, remedy) = (self.directory.join(&id.file_name()), remedy.to_owned());
+        RaftEvent::Notice(Event::FileCorrupt { file, remedy })
+    }
+
     /// Starts the clocks.
     pub(super) const fn started(&mut self, now: Instant) {
         self.last_at = now;
         self.clean_at = now.plus_millis(CLEAN_INTERVAL_MS);
+    }
+
+    /// Makes a snapshot due, to stand in for a corrupt file.
+    pub(super) const fn make_due(&mut self) {
+        if self.requested.is_none() && self.writing.is_none() {
+            self.bytes = u64::MAX;
+        }
     }
 
     /// Notes that a batch was committed.
@@ -145,8 +160,8 @@ impl Snapshots {
         let file = AtomicFile::start_under(
             storage,
             self.owner,
-            self.folder.join(&id.file_name()),
-            self.folder.join(&id.partial_file_name()),
+            self.directory.join(&id.file_name()),
+            self.directory.join(&id.partial_file_name()),
             content,
         );
         self.writing = Some(Writing { id, kept, file });
@@ -191,11 +206,11 @@ impl Snapshots {
             .is_some_and(|writing| writing.file.awaits(op))
     }
 
-    /// Returns the file being written, or the folder.
+    /// Returns the file being written, or the directory.
     pub(super) fn path(&self) -> &FilePath {
         self.writing
             .as_ref()
-            .map_or(&self.folder, |writing| writing.file.path())
+            .map_or(&self.directory, |writing| writing.file.path())
     }
 
     /// Takes a completion of the writing; true once the snapshot is durable.
@@ -211,6 +226,8 @@ impl Snapshots {
             return Ok(false);
         }
         self.kept.insert(writing.id, writing.kept);
+        // The new snapshot may have taken the name of a corrupt one.
+        self.damaged.retain(|path| path != writing.file.path());
         self.writing = None;
         for path in self.damaged.drain(..) {
             storage.submit(Owner::NOBODY, FileOp::Remove { path });
@@ -264,7 +281,7 @@ impl Snapshots {
             .collect();
         for id in gone {
             self.kept.remove(&id);
-            let path = self.folder.join(&id.file_name());
+            let path = self.directory.join(&id.file_name());
             // One that stays behind is found and removed at the next start.
             storage.submit(Owner::NOBODY, FileOp::Remove { path });
         }

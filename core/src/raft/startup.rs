@@ -105,6 +105,11 @@ impl Raft {
         self.phase = Phase::Loading(Box::new(Loading::new(list)));
     }
 
+    /// Returns whether the start has failed over corrupt files.
+    pub(crate) const fn is_corrupt(&self) -> bool {
+        matches!(self.phase, Phase::Failed { is_corrupt: true })
+    }
+
     /// Takes a completion while loading; gives it back when it is for somebody else.
     pub(super) fn on_loading(
         &mut self,
@@ -184,10 +189,14 @@ impl Raft {
             entry.name.ends_with(SEGMENT) && entry.kind != EntryKind::File { len: 0 }
         };
         let snapshots = snapshots_among(&entries);
-        if snapshots.is_empty() && !entries.iter().any(holds_entries) {
+        let is_there = |name: &str| entries.iter().any(|entry| entry.name == name);
+        // With a flushed offset, recovery names the segment that is missing.
+        if snapshots.is_empty()
+            && !entries.iter().any(holds_entries)
+            && !is_there(synced_mark::FILE_NAME)
+        {
             self.check_may_be_empty()?;
         }
-        let is_there = |name: &str| entries.iter().any(|entry| entry.name == name);
         let mut read = |name: &str, len_max: u32| {
             is_there(name).then(|| {
                 let path = self.folder.join(name);
@@ -334,7 +343,7 @@ impl Raft {
             Phase::Loading(loading) if matches!(loading.step, Step::Opening) => {
                 self.next_snapshot(cx)
             }
-            Phase::New | Phase::Loading(_) | Phase::Running | Phase::Failed => Ok(()),
+            Phase::New | Phase::Loading(_) | Phase::Running | Phase::Failed { .. } => Ok(()),
         }
     }
 
@@ -385,6 +394,7 @@ impl Raft {
     /// The loading is over: this replica takes its place in the quorum.
     fn begin(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) -> Result<(), Refusal> {
         self.phase = Phase::Running;
+        self.log.start_serving();
         self.epoch = state.epoch;
         self.ballot.restore(state);
         self.role = Role::at_start(&state, &self.voters, self.local.key);

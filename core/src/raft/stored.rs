@@ -24,8 +24,8 @@ pub(crate) struct StoredLog {
     pub(crate) records: Vec<Bytes>,
     pub(crate) voters: VoterSet,
     pub(crate) last: LogPosition,
-    epoch: Epoch,
-    state_path: FilePath,
+    pub(super) epoch: Epoch,
+    pub(super) state_path: FilePath,
 }
 
 impl StoredLog {

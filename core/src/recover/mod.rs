@@ -1,11 +1,15 @@
-//! Offline recovery of a stopped node: forcing a quorum, and admitting a disk that was restored from a backup.
+//! Offline recovery of a stopped node: forcing a quorum, admitting a disk that was restored from a backup, and accepting
+//! the loss in a corrupt replica or metadata log.
 //!
 //! [`StoppedNode::read`] reads a log directory. Each operation returns a [`Plan`]: a report for the operator, and the file
 //! changes. The caller holds the directory's lock from the read to the last change, and makes each change durable before the
 //! next. A plan that is interrupted anywhere leaves a directory on which the operation can be repeated.
 
+mod directory;
 mod force;
+mod replica;
 mod restore;
+mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +23,8 @@ use crate::{
     storage::{FileOp, FilePath, LogDirId, OpResult, StorageFault},
     time::Now,
 };
+
+pub use self::{replica::ReplicaPlan, salvage::salvage_metadata};
 
 /// Why a node cannot be recovered, as a message for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,10 @@
 use std::collections::BTreeSet;
 
 use super::{FileChange, PartitionList, Plan, RecoverError, StoppedNode, force::Disks, root};
-use crate::logdir::files::{self, MetaProperties};
+use crate::logdir::{
+    IDENTITY_BACKUP,
+    files::{self, MetaProperties},
+};
 
 const ONLY_REPLICAS: &str = "These partitions have no other replica, and lose every record that was written after the backup:";
 
@@ -32,6 +35,7 @@ impl StoppedNode {
         let (state_path, state) = self.log.state_without_vote();
         let changes = vec![
             FileChange::Remove(root().join(files::CLEAN_SHUTDOWN)),
+            FileChange::Remove(root().join(IDENTITY_BACKUP)),
             FileChange::Replace(root().join(files::META_PROPERTIES), meta.encode()),
             FileChange::Replace(state_path, state),
         ];

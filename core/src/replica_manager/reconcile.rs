@@ -169,6 +169,10 @@ impl ReplicaManager {
         let elections = elections(cluster.image(), log, partition);
         self.partitions.with(&mut env.io, slot, |partition, _, _| {
             partition.seed_high_watermark(high_watermark);
+            partition.integrity().writes_checksums =
+                cluster.image().supports(Capability::Checksums);
+            partition.integrity().is_start_unverified =
+                hint.shared_name && !self.logs.has_verified_starts();
             partition.set_elections(elections);
             partition.allow_unclean_election(config.unclean_leader_election_enable);
         });
@@ -238,11 +242,13 @@ impl ReplicaManager {
         }
         let assignment = assignment(partition, self.node_id);
         let elections = elections(env.cluster().image(), (topic_id, partition_id), partition);
+        let writes_checksums = env.cluster().image().supports(Capability::Checksums);
         let mut may_be_last = false;
         let leads = self
             .partitions
             .with(&mut env.io, slot, |partition, log, effects| {
                 partition.set_elections(elections);
+                partition.integrity().writes_checksums = writes_checksums;
                 may_be_last = partition.may_have_lost_records();
                 partition.assign(log, assignment, effects);
                 partition.leadership().is_some()

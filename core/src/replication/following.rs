@@ -110,9 +110,33 @@ pub(super) struct Cut {
     pub(super) to: Offset,
     /// Nothing stays: the log begins anew at `to`.
     pub(super) fully: bool,
+    /// `to` need not be a batch boundary of this log.
+    pub(super) may_split_batch: bool,
 }
 
 impl Cut {
+    pub(super) const fn at_boundary(to: Offset) -> Self {
+        Self {
+            to,
+            fully: false,
+            may_split_batch: false,
+        }
+    }
+
+    pub(super) const fn anywhere(to: Offset) -> Self {
+        Self {
+            may_split_batch: true,
+            ..Self::at_boundary(to)
+        }
+    }
+
+    pub(super) const fn restart_at(to: Offset) -> Self {
+        Self {
+            fully: true,
+            ..Self::at_boundary(to)
+        }
+    }
+
     /// Returns whether nothing of the log stays.
     pub(super) fn empties(self, log: &Log) -> bool {
         self.fully || self.to < log.start()
@@ -123,7 +147,7 @@ impl Cut {
         if self.empties(log) {
             self.to.min(log.start())
         } else {
-            log.end_after_truncation(self.to)
+            log.end_after_truncation(self.to, self.may_split_batch)
         }
     }
 }
@@ -261,6 +285,6 @@ impl Following {
             return None;
         }
         let to = divergence::truncation_point(log, leader, planted);
-        Some(Cut { to, fully: false })
+        Some(Cut::at_boundary(to))
     }
 }

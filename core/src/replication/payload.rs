@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::{
-    batch::{BatchIter, BatchView},
+    batch::{Batch, BatchHeader, BatchIter},
     event::PayloadFault,
     ids::{Epoch, Offset},
     log::AppendBatch,
@@ -20,72 +20,72 @@ pub(super) struct Expected {
     pub(super) latest: Option<Epoch>,
     /// The epoch of the leader that answers.
     pub(super) leader_epoch: Epoch,
-    /// Whether offsets may have gaps, as compaction leaves them.
-    pub(super) compact: bool,
+    /// A batch that starts below this offset may follow a gap, as compaction leaves them.
+    pub(super) gaps_below: Offset,
 }
 
-/// Batches that continue the log, up to the first fault.
+/// Batches that continue the log; none if there is a fault.
 #[derive(Debug, Default)]
 pub(super) struct Payload {
     pub(super) batches: Vec<AppendBatch>,
     /// Where the log has to begin anew: its start lies within the first batch.
     pub(super) restart_at: Option<Offset>,
+    /// The batches come from a compacted log.
     pub(super) has_gaps: bool,
     pub(super) fault: Option<PayloadFault>,
 }
 
 /// Checks every batch before any is appended: sizes, checksum, order of offsets and epochs.
+///
+/// An order fault may lie in an earlier batch than the one that shows it, so any fault drops the whole response.
 pub(super) fn check(records: &Bytes, expected: &Expected) -> Payload {
+    collect(records, expected).unwrap_or_else(|fault| Payload {
+        fault: Some(fault),
+        ..Payload::default()
+    })
+}
+
+fn collect(records: &Bytes, expected: &Expected) -> Result<Payload, PayloadFault> {
     let mut payload = Payload::default();
-    let (mut next, mut latest) = (expected.end, expected.latest);
+    let (mut next, mut latest, mut follows_gap) = (expected.end, expected.latest, false);
     for view in BatchIter::new(records, 0).with_crc() {
+        let (invalid, is_first) = (
+            PayloadFault::Invalid { at: next },
+            payload.batches.is_empty(),
+        );
         let view = match view {
-            Ok(view) => view,
-            // The end of an answer of limited size; what was cut off comes again.
-            Err(fault) if fault.kind.is_incomplete() && !payload.batches.is_empty() => break,
-            Err(_) => {
-                payload.fault = Some(PayloadFault::Invalid { at: next });
-                break;
-            }
+            // A response of limited size may end inside a batch, which comes again.
+            Err(fault) if fault.kind.is_incomplete() && !is_first => break,
+            view => view.map_err(|_| invalid)?,
         };
-        match place(&view, next, latest, expected, payload.batches.is_empty()) {
-            Ok(Place { after, restart }) => {
-                let batch = range(&view).and_then(|(from, to)| {
-                    let bytes = records.get(from..to)?;
-                    AppendBatch::split(&records.slice_ref(bytes))
-                });
-                let Some(batch) = batch else {
-                    payload.fault = Some(PayloadFault::Invalid { at: next });
-                    break;
-                };
-                payload.restart_at = payload.restart_at.or(restart);
-                payload.batches.push(batch);
-                payload.has_gaps |= view.header().base_offset() > next;
-                next = after;
-                latest = Some(view.header().partition_leader_epoch());
-            }
-            Err(fault) => {
-                payload.fault = Some(fault);
-                break;
-            }
+        let mut batch = Batch::split(&records.slice_ref(view.bytes())).ok_or(invalid)?;
+        let (header, after) = (view.header(), view.header().next_offset().ok_or(invalid)?);
+        // This log may end among records that the leader has replaced with one filler.
+        if is_first && header.count() == 0 && header.base_offset() < next {
+            batch = Batch::filler(header, next..after).unwrap_or(batch);
         }
+        let restart_at = check_order(batch.header(), next, latest, expected, is_first)?;
+        payload.restart_at = payload.restart_at.or(restart_at);
+        follows_gap = header.base_offset() > next;
+        payload.has_gaps |= follows_gap || header.count() == 0;
+        payload.batches.push(batch.into());
+        (next, latest) = (after, Some(header.partition_leader_epoch()));
     }
-    payload
+    // Only its successor confirms a batch after a gap. The next response starts with both.
+    if follows_gap && payload.batches.len() > 1 {
+        payload.batches.pop();
+    }
+    Ok(payload)
 }
 
-struct Place {
-    after: Offset,
-    restart: Option<Offset>,
-}
-
-fn place(
-    view: &BatchView<'_>,
+/// Returns the base offset of a batch that holds the start of an empty log.
+fn check_order(
+    header: BatchHeader<'_>,
     next: Offset,
     latest: Option<Epoch>,
     expected: &Expected,
     is_first: bool,
-) -> Result<Place, PayloadFault> {
-    let header = view.header();
+) -> Result<Option<Offset>, PayloadFault> {
     let base = header.base_offset();
     let invalid = PayloadFault::Invalid { at: next };
     let after = header.next_offset().ok_or(invalid)?;
@@ -93,7 +93,7 @@ fn place(
         return Err(invalid);
     }
     let holds_start = is_first && expected.is_empty && base < next && next < after;
-    if base != next && !(expected.compact && base > next) && !holds_start {
+    if base != next && !(next < base && base < expected.gaps_below) && !holds_start {
         return Err(PayloadFault::Unordered {
             expected: next,
             found: base,
@@ -106,16 +106,7 @@ fn place(
             found: epoch,
         });
     }
-    Ok(Place {
-        after,
-        restart: holds_start.then_some(base),
-    })
-}
-
-fn range(view: &BatchView<'_>) -> Option<(usize, usize)> {
-    let from = usize::try_from(view.position()).ok()?;
-    let to = usize::try_from(view.end_position()).ok()?;
-    Some((from, to))
+    Ok(holds_start.then_some(base))
 }
 
 #[cfg(test)]
@@ -146,7 +137,7 @@ mod tests {
             is_empty: false,
             latest: Some(Epoch(2)),
             leader_epoch: Epoch(4),
-            compact: false,
+            gaps_below: 0,
         }
     }
 
@@ -201,9 +192,43 @@ mod tests {
     }
 
     #[test]
+    fn shifted_batch_is_not_taken_whether_or_not_its_successor_is_in_the_response() {
+        let expected = Expected {
+            gaps_below: 300,
+            ..expected(10)
+        };
+        let batches = [batch(10, 3, 1), batch(139, 3, 1), batch(12, 3, 1)];
+        let whole = check(&batches.concat().into(), &expected);
+        assert!(whole.batches.is_empty() && whole.fault.is_some());
+        let unconfirmed = check(&batches[..2].concat().into(), &expected);
+        assert_eq!((unconfirmed.batches.len(), unconfirmed.fault), (1, None));
+        assert!(
+            check(&batch(1 << 40, 3, 1).into(), &expected)
+                .fault
+                .is_some()
+        );
+    }
+
+    #[test]
+    fn filler_around_the_log_end_is_trimmed() {
+        let next = batch(15, 3, 1);
+        let filler = Batch::filler(BatchHeader::read(&next).unwrap(), 4..15).unwrap();
+        let payload = check(&[&filler.head()[..], &next].concat().into(), &expected(10));
+        let first = BatchHeader::read(&payload.batches[0].head).unwrap();
+        assert_eq!(
+            (
+                first.base_offset(),
+                first.next_offset(),
+                payload.batches.len()
+            ),
+            (10, Some(15), 2)
+        );
+    }
+
+    #[test]
     fn compacted_topic_may_have_gaps_between_batches() {
         let mut expected = expected(10);
-        expected.compact = true;
+        expected.gaps_below = 16;
         let payload = check(&batch(15, 3, 1).into(), &expected);
         assert_eq!((payload.batches.len(), payload.fault), (1, None));
     }

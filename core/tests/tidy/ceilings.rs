@@ -50,7 +50,6 @@ pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[
     ("sim::Ghost", 18),
     ("sim::Host", 28),
     ("sim::Known", 21),
-    ("sim::NodeHealth", 16),
     ("sim::PartitionProbe", 19),
     ("sim::Report", 19),
     ("sim::Scenario", 23),

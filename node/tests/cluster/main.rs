@@ -6,11 +6,12 @@
 //! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
 //! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
 //! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL,
-//! and `--beside-kafka` those that run on Apache Kafka too.
+//! `--corruption` those of corrupt files, and `--beside-kafka` those that run on Apache Kafka too.
 
 mod acls;
 mod beside_kafka;
 mod compacted;
+mod corruption;
 mod elastic;
 mod growth;
 mod hosts;
@@ -53,7 +54,7 @@ struct Arguments {
 fn main() -> ExitCode {
     let Some(arguments) = arguments() else {
         eprintln!(
-            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --beside-kafka"
+            "expected words, --session-timeout=MS, --seed=N, --upgrade, --security, --corruption, --beside-kafka"
         );
         return ExitCode::from(2);
     };
@@ -103,6 +104,7 @@ fn arguments() -> Option<Arguments> {
             Some(("--session-timeout", value)) => found.session_timeout_ms = value.parse().ok()?,
             Some(("--seed", value)) => found.seed = value.parse().ok()?,
             None if word == "--upgrade" => found.scenarios = &upgrade::ALL,
+            None if word == "--corruption" => found.scenarios = &corruption::ALL,
             None if word == "--security" => found.scenarios = &security::ALL,
             None if word == "--beside-kafka" => found.scenarios = &beside_kafka::ALL,
             _ if word.starts_with('-') => return None,

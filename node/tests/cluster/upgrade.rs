@@ -17,22 +17,27 @@ use seedlog_test_support::{
 };
 
 use crate::{
+    corruption,
     load::Load,
     recovery,
     scenarios::{Run, Scenario, Setting},
     trio::{TOPIC, Trio},
 };
 
-pub(crate) const ALL: [(&str, Scenario); 4] = [
+pub(crate) const ALL: [(&str, Scenario); 5] = [
     ("forced quorum before finalization", forced_quorum),
     ("rolling upgrade", rolling_upgrade),
     ("old dedicated controller", old_controller),
     ("bootstrap with mixed releases", mixed_bootstrap),
+    (
+        "corrupt checkpoints before finalization",
+        corrupt_checkpoints,
+    ),
 ];
 
 /// The levels of the first release, which does not report them itself.
 const FIRST_LEVELS: [i16; 4] = [1, 0, 0, 0];
-const NEW_LEVELS: [i16; 4] = [4, 1, 2, 1];
+const NEW_LEVELS: [i16; 4] = [5, 1, 2, 1];
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn levels(address: SocketAddr) -> [i16; 4] {
@@ -124,6 +129,12 @@ fn forced_quorum(setting: &Setting) -> String {
             trio.wait_for("finalization", || finalize(trio.addresses()[2]).ok());
         }
     })
+}
+
+/// The old release writes no checksums.
+fn corrupt_checkpoints(setting: &Setting) -> String {
+    corruption::epoch_checkpoint(setting, &old_binary());
+    corruption::log_start(setting, &old_binary())
 }
 
 fn rolling_upgrade(setting: &Setting) -> String {

@@ -85,11 +85,25 @@ impl Checker for Exemptions {
 /// Returns the corrupted files of a node that a broker cannot rebuild.
 pub(super) fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
     let paths = ghost.health.of(node).corrupted.iter();
-    paths.filter(|path| {
-        ![".index", ".timeindex", ".snapshot"]
-            .iter()
-            .any(|kind| path.ends_with(kind))
-    })
+    paths.filter(|path| !is_rebuilt(path))
+}
+
+/// Returns whether a broker does without a corrupt file, which then excuses nothing.
+pub(super) fn is_rebuilt(path: &str) -> bool {
+    let kinds = [
+        "index",
+        ".snapshot",
+        "-offset-checkpoint",
+        "write-times",
+        "synced-marks",
+        "synced-mark",
+        "unflushed-topics",
+        "journal",
+        ".backup",
+        ".kafka_cleanshutdown",
+    ];
+    kinds.iter().any(|kind| path.ends_with(kind))
+        || path.ends_with("leader-epoch-checkpoint") && !path.starts_with(METADATA_FOLDER)
 }
 
 fn offline_cause(
@@ -100,7 +114,10 @@ fn offline_cause(
     now: SimTime,
 ) -> Option<&'static str> {
     let directory = places::folder(partition);
-    let concerns = |path: &String| path.split_once('/').is_none_or(|(own, _)| own == directory);
+    let concerns = |path: &String| {
+        path.split_once('/')
+            .is_some_and(|(own, _)| own == directory)
+    };
     if ghost.has_lied(node) || corrupted(ghost, node).any(concerns) {
         return Some("replica offline after injected corruption");
     }
@@ -172,17 +189,10 @@ pub(super) fn judge_mismatch(
 ) {
     let places = ghost.places();
     let was_hit = |place| {
-        ghost.is_damaged(place)
+        ghost.is_corrupt_everywhere(place)
+            || cause.is_some_and(|cause| ghost.is_corrupt_on(cause.node, place))
             || places.is_gone(place)
             || ghost.lost_since(place, mismatch.since).is_some()
-    };
-    let has_corrupt_index = |place| {
-        cause.is_some_and(|cause| {
-            ghost
-                .health
-                .of(cause.node)
-                .has_corrupt_time_index(&places.folder(place), cause.disk)
-        })
     };
     let has_corrupt_compacted_log = |node| {
         ghost.has_lied(node)
@@ -197,12 +207,10 @@ pub(super) fn judge_mismatch(
         .filter(|node| has_corrupt_compacted_log(*node) || ghost.health.of(*node).was_wiped)
         .count();
     match mismatch.basis {
-        Basis::Log(place) | Basis::TimeIndex(place) if was_hit(place) => {
+        Basis::Log(place) if was_hit(place) => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::TimeIndex(place) if has_corrupt_index(place) => {
-            verdict.allow("wrong lookup through a corrupt time index")
-        }
+
         Basis::OffsetsTopic
             if places.all().any(|place| {
                 places.partition(place).topic.as_str() == OFFSETS_TOPIC && was_hit(place)
@@ -210,18 +218,16 @@ pub(super) fn judge_mismatch(
         {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::Log(place) | Basis::TimeIndex(place) => verdict.fail(
+        Basis::Log(place) => verdict.fail(
             mismatch.guarantee,
             format!("{}, {}", places.partition(place), mismatch.seen),
         ),
-        Basis::CompactedReplica if is_any_corrupt => {
-            verdict.allow("corrupt bytes served from a corrupted compacted replica")
-        }
+
         // These topics have min ISR 2, or one replica.
         Basis::Compacted if is_any_corrupt && lossy_disks >= ghost.nodes().min(2) => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
-        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted | Basis::CompactedReplica => {
+        Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {
             verdict.fail(mismatch.guarantee, &mismatch.seen)
         }
     }

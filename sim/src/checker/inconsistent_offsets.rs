@@ -94,7 +94,7 @@ impl InconsistentOffsets {
         ghost: &Ghost,
         place: Place,
         records: &[SeenRecord],
-        left: SimTime,
+        (left, node): (SimTime, Option<usize>),
         verdict: &mut Verdict<'_>,
     ) {
         for record in records {
@@ -107,7 +107,7 @@ impl InconsistentOffsets {
                     };
                     self.bind(ghost, (place, record.offset), now, verdict);
                 }
-                None if ghost.is_damaged(place) => {
+                None if node.is_some_and(|node| ghost.is_corrupt_on(node, place)) => {
                     verdict.allow("damaged bytes, which a reader's checksum finds");
                 }
                 None => verdict.fail(
@@ -164,7 +164,13 @@ impl Checker for InconsistentOffsets {
                 ..
             } => {
                 let left = cause.map_or(verdict.at(), |cause| cause.left);
-                self.read(ghost, *place, records, left, verdict);
+                self.read(
+                    ghost,
+                    *place,
+                    records,
+                    (left, cause.map(|it| it.node)),
+                    verdict,
+                );
             }
             // What a reader saw and nobody acknowledged as safe may go with an allowed loss.
             Seen::Node {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Checker, NodeChange, Phase, Seen, Verdict};
+use super::{Checker, NodeChange, Phase, Seen, Verdict, exemptions::is_rebuilt};
 use crate::ghost::Ghost;
 
 /// See the module.
@@ -36,7 +36,7 @@ impl Checker for Rejoin {
                 state.failed_starts = 0;
                 state.words = None;
             }
-            NodeChange::Damaged(done) => state.damaged |= !is_made_again(&done.path),
+            NodeChange::Damaged(done) => state.damaged |= !is_rebuilt(&done.path),
             NodeChange::Wiped => state.damaged |= ghost.is_quorum_exempt(*node),
             NodeChange::Lied => state.damaged = true,
             NodeChange::GaveUp(words) => {
@@ -103,11 +103,6 @@ impl Checker for Rejoin {
 }
 
 const STARTS_MAX: u32 = 3;
-
-/// Whether a start makes a file again from the log: its damage keeps no node from starting.
-fn is_made_again(path: &str) -> bool {
-    path.ends_with(".index") || path.ends_with(".timeindex") || path.ends_with(".snapshot")
-}
 
 #[cfg(test)]
 mod tests {

@@ -60,6 +60,14 @@ impl Checker for TruncBelowHw {
                     | NodeChange::Restored { .. },
                 ..
             } => self.held.retain(|(known, _), _| known != node),
+            // A failed fsync may have taken the topic id of a log that was never flushed. The disk then holds no such replica.
+            Seen::Node {
+                node,
+                change: NodeChange::Started,
+                disk,
+            } => self
+                .held
+                .retain(|(known, place), _| known != node || ghost.places().is_own(*place, disk)),
             _ => {}
         }
     }
@@ -105,6 +113,26 @@ mod tests {
         log_of_epochs(&mut bench.disk, &[(0, 5, 0)]);
         bench.probe(ended(5));
         assert!(bench.rejects("ends at 5 now"));
+    }
+
+    /// Cluster seed 0x5e101d.
+    #[test]
+    fn restart_forgets_only_a_directory_without_its_topic_id() {
+        for lacks_topic_id in [false, true] {
+            let mut bench = Bench::of(TruncBelowHw::default(), REPLICATED);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(sound());
+            bench.on(1);
+            log_of_epochs(&mut bench.disk, &[(0, 10, 0)]);
+            bench.probe(ended(10));
+            if lacks_topic_id {
+                bench.name();
+            }
+            bench.node(NodeChange::Started);
+            bench.disk = Disk::new(1);
+            bench.probe(ended(0));
+            assert_eq!(bench.is_ok(), lacks_topic_id);
+        }
     }
 
     #[test]

@@ -7,7 +7,11 @@ use seedlog_core::ids::TopicPartition;
 use super::{ClientId, Cluster, inject::Effect};
 use crate::{
     client::ClientInput,
+    disk::Disk,
+    node::Release,
     plan::Fault,
+    run::{self, Watch},
+    scenario::Scenario,
     time::SimTime,
     trace::{Item, Step, StepKind},
 };
@@ -18,7 +22,8 @@ impl Cluster {
     }
 
     /// Takes the outputs and the deadline of a client that changed outside an input.
-    pub(crate) fn poll_client(&mut self, client: ClientId) {
+    #[doc(hidden)]
+    pub fn poll_client(&mut self, client: ClientId) {
         self.tell(client.0, ClientInput::Rest(0));
     }
 
@@ -46,12 +51,20 @@ impl Cluster {
         tally.effective += u64::from(is_effective);
     }
 
-    pub(crate) fn is_node_running(&self, node: usize) -> bool {
+    #[doc(hidden)]
+    pub fn is_node_running(&self, node: usize) -> bool {
         self.hosts[node].is_running()
     }
 
-    pub(crate) fn start_node(&mut self, node: usize) {
+    #[doc(hidden)]
+    pub fn start_node(&mut self, node: usize) {
         self.start(node);
+    }
+
+    /// No checker learns of a change that is made through this.
+    #[doc(hidden)]
+    pub fn disk_mut(&mut self, node: usize) -> &mut Disk {
+        &mut self.hosts[node].device.disk
     }
 
     pub(crate) fn end_faults(&mut self) {
@@ -76,5 +89,19 @@ impl Cluster {
             .map(|place| places.partition(place).clone())
             .chain(assigned)
             .collect()
+    }
+}
+
+impl Scenario {
+    /// As [`Self::cluster`], for a test that has its own oracle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cluster_without_checkers(&self, seed: u64, release: &Release) -> Cluster {
+        let watch = Watch {
+            checkers: false,
+            trace_lines: 0,
+            ..Watch::default()
+        };
+        run::stand(self, seed, release, &watch)
     }
 }

@@ -3,6 +3,7 @@
 use super::{
     Cluster, Happening, Status,
     applications::Awaited,
+    corruption::corrupt,
     host::{Door, Return},
     standing,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
@@ -397,22 +398,11 @@ impl Cluster {
     }
 
     fn corrupt(&mut self, node: usize, damage: Damage, file: &Glob) -> Effect {
-        if self.damage(node, damage, file) {
+        if corrupt(self, node, damage, file) {
             Effect::Now
         } else {
             Effect::None
         }
-    }
-
-    /// Damages a file of a node.
-    pub(super) fn damage(&mut self, node: usize, damage: Damage, file: &Glob) -> bool {
-        let disk = &mut self.hosts[node].device.disk;
-        let Some(done) = disk.damage(damage, file, &mut self.chance) else {
-            return false;
-        };
-        self.plan.lossy += usize::from(done.path.ends_with(".log"));
-        self.node_changed(node, NodeChange::Damaged(&done));
-        true
     }
 }
 

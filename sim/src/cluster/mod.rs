@@ -26,6 +26,7 @@ mod catching_up;
 mod client_side;
 mod completions;
 mod control;
+mod corruption;
 mod devices;
 mod disasters;
 mod host;

@@ -77,6 +77,7 @@ pub(super) const fn name_of(event: &Event) -> &'static str {
         Event::StaleReplicaReplaced { .. } => "stale-replica-replaced",
         Event::ScrubFailed { .. } => "scrub-failed",
         Event::ScrubCompleted { .. } => "scrub-completed",
+        Event::FileCorrupt { .. } => "file-corrupt",
         Event::JournalReplayed { bytes: 1.., .. } => "journal-replayed",
         Event::NodeDown { .. } => "node-down",
         Event::DiskStalled { .. } => "disk-stalled",

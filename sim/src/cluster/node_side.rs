@@ -12,6 +12,7 @@ use seedlog_core::{
 
 use super::{
     Cluster, Happening, Status,
+    corruption::corrupt,
     naming::{decisive_of, fold_input, fold_op, name_of},
     waiting::Strike,
 };
@@ -607,7 +608,7 @@ impl Cluster {
         let nanos = match back {
             Some(back) => {
                 if let Some((damage, file)) = back.damage
-                    && self.damage(node, damage, &file)
+                    && corrupt(self, node, damage, &file)
                 {
                     self.tally.fault(damage.kind()).effective += 1;
                 }

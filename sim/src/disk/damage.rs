@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Disk, InodeId};
+use super::{Disk, InodeId, field_bits};
 use crate::{plan::Glob, random::Stream};
 
 /// A way in which bytes at rest go bad.
@@ -20,6 +20,8 @@ pub enum Damage {
     Remove,
     /// The file's whole directory is gone.
     RemoveDirectory,
+    /// One bit flips in a field that no CRC of a batch covers: an offset, an epoch, a length or an id.
+    FlipField,
 }
 
 impl Damage {
@@ -28,6 +30,7 @@ impl Damage {
     pub const fn kind(self) -> &'static str {
         match self {
             Self::FlipBit => "bit-flip",
+            Self::FlipField => "field-flip",
             Self::Cut => "file-cut",
             Self::Zero => "file-zeroed",
             Self::Remove => "file-lost",
@@ -54,6 +57,9 @@ impl Disk {
         file: &Glob,
         stream: &mut Stream,
     ) -> Option<DamageDone> {
+        if damage == Damage::FlipField {
+            return self.flip_field(file, stream);
+        }
         let files = self.tree.walk().into_iter();
         let candidates: Vec<Candidate> = files
             .filter(|(path, _)| file.matches(path))
@@ -79,7 +85,9 @@ impl Disk {
             safe - 1 - stream.index(safe.div_ceil(LAST_PART))
         };
         match damage {
-            Damage::FlipBit => content.flip_bit(at, stream.below(8).to_le_bytes()[0]),
+            Damage::FlipBit | Damage::FlipField => {
+                content.flip_bit(at, stream.below(8).to_le_bytes()[0])
+            }
             Damage::Cut => content.damage(at, false),
             Damage::Zero => content.damage(at, true),
             Damage::Remove => self.tree.lose_file(id),
@@ -93,6 +101,33 @@ impl Disk {
             at
         };
         Some(DamageDone { path, at })
+    }
+
+    /// A running broker sends its newest writes from the page cache unverified, so its active segments are spared.
+    fn flip_field(&mut self, file: &Glob, stream: &mut Stream) -> Option<DamageDone> {
+        let is_active = |path: &str, id: InodeId| {
+            let directory = path.split('/').next().unwrap_or_default();
+            !self.handles.is_empty() && self.segments_in(directory).next_back() == Some(id)
+        };
+        let mut files = self.tree.walk();
+        files.retain(|(path, id)| file.matches(path) && !is_active(path, *id));
+        let fields = files.into_iter().filter_map(|(path, id)| {
+            let (bytes, durable) = self.content(id)?;
+            let bits = field_bits(&path, &bytes[..durable])?.concat();
+            (!bits.is_empty()).then_some((path, id, bits))
+        });
+        let candidates: Vec<_> = fields.collect();
+        let (path, id, bits) = (!candidates.is_empty()).then(|| stream.pick(&candidates))?;
+        let bit = *stream.pick(bits);
+        self.tree
+            .file_mut(*id)?
+            .flip_bit(bit / 8, bit.to_le_bytes()[0]);
+        self.step += 1;
+        self.ledger.settle_damage(&self.tree, *id);
+        Some(DamageDone {
+            path: path.clone(),
+            at: bit / 8,
+        })
     }
 
     fn lose_directory_of(&mut self, path: &str, file: InodeId) {

@@ -3,7 +3,7 @@
 //! A batch is durable once an fsync covers a record that holds it. When a fault takes such batches from a segment, checkers see
 //! the segment as a replay would leave it, for as long as the header on the disk keeps their records live.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeSet, ops::Range};
 
 use bytes::Buf;
 use seedlog_core::{
@@ -12,7 +12,7 @@ use seedlog_core::{
     storage::{FilePath, LogDirId},
 };
 
-use super::{Disk, InodeId};
+use super::{Disk, InodeId, ledger::Patches};
 
 pub(super) const FILE_NAME: &str = "journal";
 const BLOCK: usize = 4096;
@@ -86,7 +86,7 @@ impl Disk {
         segment.filter(|_| topic_id.is_none_or(|id| id == entry.topic_id))
     }
 
-    pub(super) fn on_journal_written(&mut self, at: usize) {
+    pub(crate) fn on_journal_written(&mut self, at: usize) {
         if at >= FIRST_RECORD {
             self.unsynced_records.push(at);
         } else if self.ledger.has_replayed_views() {
@@ -122,6 +122,21 @@ impl Disk {
 
     /// Shows checkers each segment as a replay would leave it. Returns the segments that they saw differently before.
     pub(super) fn view_replay(&mut self) -> Vec<InodeId> {
+        let patches = self.replay();
+        self.ledger.set_patches(patches)
+    }
+
+    /// Returns the path of each segment that the journal has live records of, with their size.
+    pub(crate) fn journaled(&self) -> BTreeSet<(String, usize)> {
+        let patches = self.replay();
+        let size = |id| Some(patches.get(&id)?.iter().map(|(_, bytes)| bytes.len()).sum());
+        self.files()
+            .into_iter()
+            .filter_map(|(path, id)| Some((path, size(id)?)))
+            .collect()
+    }
+
+    fn replay(&self) -> Patches {
         let journal = self.journal().and_then(|id| self.tree.file(id));
         let bytes = journal.map_or(&[][..], |content| content.bytes());
         let mut records = Vec::new();
@@ -132,7 +147,7 @@ impl Disk {
             records.extend(all.filter(|record| record.salt == salt && record.sequence >= first));
         }
         records.sort_by_key(|record| record.sequence);
-        let mut patches: BTreeMap<InodeId, Vec<(usize, Vec<u8>)>> = BTreeMap::new();
+        let mut patches = Patches::new();
         for entry in records.iter().flat_map(|record| entries(record.entries)) {
             if let Some(id) = self.segment_of(&entry) {
                 patches
@@ -141,6 +156,6 @@ impl Disk {
                     .push((entry.at, entry.batches.to_vec()));
             }
         }
-        self.ledger.set_patches(patches)
+        patches
     }
 }

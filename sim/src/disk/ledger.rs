@@ -38,6 +38,8 @@ pub(super) struct Ledger {
     unsynced: BTreeSet<InodeId>,
     /// Files that were corrupted at rest.
     corrupt: BTreeSet<InodeId>,
+    /// The digests of corrupted batches. Their CRC may still hold, since it covers neither base offset nor leader epoch.
+    altered: BTreeSet<(InodeId, u64)>,
     patches: Patches,
 }
 
@@ -62,10 +64,11 @@ impl Ledger {
         let marks = self.files.entry(id).or_default();
         let kept = marks.partition_point(|mark| mark.end <= from && mark.end <= bytes.len());
         let before = marks.split_off(kept);
-        extend(marks, bytes, 0, step);
+        let is_altered = |digest| self.altered.contains(&(id, digest));
+        extend(marks, bytes, 0, step, &is_altered);
         if self.corrupt.contains(&id) {
             // A broker that has not read the corrupt batch appends behind it.
-            extend(marks, bytes, from, step);
+            extend(marks, bytes, from, step, &is_altered);
         }
         for mark in &mut marks[kept..] {
             let old = before.binary_search_by_key(&mark.at, |old| old.at);
@@ -154,7 +157,9 @@ impl Ledger {
         for (id, marks) in &mut self.files {
             let bytes = &*replayed(tree, &self.patches, *id);
             keep_intact(marks, bytes);
-            extend(marks, bytes, 0, step);
+            extend(marks, bytes, 0, step, &|digest| {
+                self.altered.contains(&(*id, digest))
+            });
             for mark in marks {
                 mark.durable.get_or_insert(step);
             }
@@ -167,7 +172,14 @@ impl Ledger {
             self.files.remove(&id);
         } else if let Some(marks) = self.files.get_mut(&id) {
             self.corrupt.insert(id);
-            keep_intact(marks, &replayed(tree, &self.patches, id));
+            let bytes = &*replayed(tree, &self.patches, id);
+            let altered = |mark: &BatchMark| {
+                Some(Digest::of(bytes.get(mark.at..mark.end)?))
+                    .filter(|digest| *digest != mark.digest)
+            };
+            self.altered
+                .extend(marks.iter().find_map(altered).map(|digest| (id, digest)));
+            keep_intact(marks, bytes);
         }
     }
 
@@ -195,12 +207,19 @@ fn replayed<'a>(tree: &'a Tree, patches: &Patches, id: InodeId) -> Cow<'a, [u8]>
 }
 
 /// Reads whole batches after the last known one, but not before position `from`.
-fn extend(marks: &mut Vec<BatchMark>, bytes: &[u8], from: usize, step: u64) {
+fn extend(
+    marks: &mut Vec<BatchMark>,
+    bytes: &[u8],
+    from: usize,
+    step: u64,
+    is_altered: &dyn Fn(u64) -> bool,
+) {
     let mut at = marks.last().map_or(0, |mark| mark.end).max(from);
     while let Some(header) = BatchHeader::read(&bytes[at.min(bytes.len())..]) {
         let end = at + header.size;
+        let digest = Digest::of(&bytes[at..end]);
         // A power loss leaves headers without their records.
-        if !BatchHeader::is_intact(&bytes[at..end]) {
+        if !BatchHeader::is_intact(&bytes[at..end]) || is_altered(digest) {
             break;
         }
         marks.push(BatchMark {
@@ -209,7 +228,7 @@ fn extend(marks: &mut Vec<BatchMark>, bytes: &[u8], from: usize, step: u64) {
             leader_epoch: header.leader_epoch,
             at,
             end,
-            digest: Digest::of(&bytes[at..end]),
+            digest,
             written: step,
             durable: None,
         });

@@ -16,10 +16,12 @@ use crate::random::Stream;
 mod damage;
 mod device;
 mod errors;
+mod fields;
 mod file;
 mod journal;
 mod lane;
 mod ledger;
+mod loss;
 mod outage;
 mod rollback;
 pub(crate) mod segments;
@@ -29,8 +31,10 @@ mod tree;
 
 pub use damage::{Damage, DamageDone};
 pub use device::{Device, DeviceEvent, DiskFault, DiskTally, InFlight, Latency};
+pub use fields::field_bits;
 pub use file::Survival;
 pub use ledger::BatchMark;
+pub use loss::Loss;
 pub use tree::InodeId;
 
 use errors::{EXISTS, IS_A_DIR, NO_SPACE, NOT_A_DIR, NOT_EMPTY, NOT_FOUND};
@@ -61,23 +65,6 @@ pub(super) struct SyncScope {
     files: Vec<(InodeId, u64)>,
     dirs: Vec<FilePath>,
     submitted: u64,
-}
-
-/// What a power loss took.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Loss {
-    /// Files whose visible bytes changed.
-    pub files: usize,
-    /// Entry changes undone.
-    pub entries: usize,
-}
-
-impl Loss {
-    /// Whether anything was lost.
-    #[must_use]
-    pub const fn is_loss(self) -> bool {
-        self.files > 0 || self.entries > 0
-    }
 }
 
 impl Disk {
@@ -263,7 +250,8 @@ impl Disk {
     }
 
     /// Lets an operation other than a sync take effect.
-    pub(crate) fn apply(&mut self, op: &FileOp) -> Result<OpResult, StorageFault> {
+    #[doc(hidden)]
+    pub fn apply(&mut self, op: &FileOp) -> Result<OpResult, StorageFault> {
         self.step += 1;
         match op {
             FileOp::List { dir } => self.list(dir),
@@ -333,7 +321,7 @@ impl Disk {
                 None => Err(EXISTS),
             };
         }
-        let parent = self.folder(&dir.parent())?;
+        let parent = self.directory(&dir.parent())?;
         let body = Body::Dir(BTreeMap::new());
         self.tree.create(self.step, parent, dir.name(), body);
         Ok(OpResult::Done)
@@ -348,7 +336,7 @@ impl Disk {
         let id = match self.tree.resolve(path) {
             Some(id) => id,
             None if create => {
-                let parent = self.folder(&path.parent())?;
+                let parent = self.directory(&path.parent())?;
                 let body = Body::File(Content::default());
                 self.tree.create(self.step, parent, path.name(), body)
             }
@@ -414,8 +402,8 @@ impl Disk {
 
     fn rename(&mut self, from: &FilePath, to: &FilePath) -> Result<OpResult, StorageFault> {
         let moved = self.tree.resolve(from).ok_or(NOT_FOUND)?;
-        let old_dir = self.folder(&from.parent())?;
-        let new_dir = self.folder(&to.parent())?;
+        let old_dir = self.directory(&from.parent())?;
+        let new_dir = self.directory(&to.parent())?;
         match self.tree.resolve(to) {
             Some(there) if there == moved => return Ok(OpResult::Done),
             Some(there)
@@ -433,6 +421,8 @@ impl Disk {
             .rename(step, (old_dir, from.name()), (new_dir, to.name()), moved);
         if Ledger::is_log(to.name()) {
             self.ledger.changed(&self.tree, moved, 0, step);
+        } else if from.name() == journal::FILE_NAME {
+            self.on_journal_written(0);
         }
         Ok(OpResult::Done)
     }
@@ -442,7 +432,7 @@ impl Disk {
         if self.tree.file(id).is_none() {
             return Err(IS_A_DIR);
         }
-        let parent = self.folder(&path.parent())?;
+        let parent = self.directory(&path.parent())?;
         self.tree.unlink(self.step, parent, path.name());
         Ok(OpResult::Done)
     }
@@ -453,7 +443,7 @@ impl Disk {
         };
         self.remove_inside(id);
         if !dir.relative().is_empty() {
-            let parent = self.folder(&dir.parent())?;
+            let parent = self.directory(&dir.parent())?;
             self.tree.unlink(self.step, parent, dir.name());
         }
         Ok(OpResult::Done)
@@ -486,7 +476,7 @@ impl Disk {
         }
     }
 
-    fn folder(&self, path: &FilePath) -> Result<InodeId, StorageFault> {
+    fn directory(&self, path: &FilePath) -> Result<InodeId, StorageFault> {
         let id = self.tree.resolve(path).ok_or(NOT_FOUND)?;
         self.tree.entries(id).map(|_| id).ok_or(NOT_A_DIR)
     }

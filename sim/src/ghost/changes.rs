@@ -16,7 +16,7 @@ impl Ghost {
         change: &NodeChange<'_>,
         disk: &Disk,
     ) {
-        self.health.see_change(at, node, change, disk);
+        self.health.see_change(at, node, change);
         self.quorum.see_change(node, change, disk);
         if change.ends_process() {
             self.end_process(at, node, disk);

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{METADATA_FOLDER, disk_trouble::DiskTrouble};
 use crate::{
     checker::NodeChange,
-    disk::Disk,
     network::Ends,
     plan::{ClockFault, Fault, LinkFault, OpKind, PlannedDiskFault},
     time::SimTime,
@@ -18,8 +17,7 @@ pub(crate) struct NodeHealth {
     pub(crate) metadata_end: i64,
     /// When the current process last got an injected I/O error, by partition directory. `None` is the whole log directory.
     io_errors: BTreeMap<Option<String>, SimTime>,
-    /// The position and bytes of each corrupted time index entry, with its path.
-    corrupt_entries: Vec<(String, usize, Vec<u8>)>,
+
     started_at: SimTime,
     /// The paths of the files that were corrupted.
     pub(crate) corrupted: BTreeSet<String>,
@@ -105,17 +103,6 @@ impl NodeHealth {
         self.io_errors.contains_key(&Some(directory.to_owned()))
     }
 
-    /// Whether a time index in the directory still holds corrupted bytes.
-    pub(crate) fn has_corrupt_time_index(&self, directory: &str, disk: &Disk) -> bool {
-        self.corrupt_entries.iter().any(|(path, at, bytes)| {
-            path.split('/').next() == Some(directory)
-                && disk
-                    .read_file(path)
-                    .and_then(|file| file.get(*at..))
-                    .is_some_and(|rest| rest.starts_with(bytes))
-        })
-    }
-
     fn cut(&mut self, until: SimTime) {
         let timeout = self
             .millis("replica.socket.timeout.ms", 30_000)
@@ -128,7 +115,6 @@ impl NodeHealth {
 const CONNECT_TIMEOUT_MS: u64 = 10_000;
 /// Covers the file operations that are in flight when one fails.
 const REACTION_MS: u64 = 5_000;
-const TIME_ENTRY_BYTES: usize = 12;
 
 #[derive(Debug)]
 pub(crate) struct Health {
@@ -156,13 +142,7 @@ impl Health {
         &mut self.nodes[node]
     }
 
-    pub(super) fn see_change(
-        &mut self,
-        at: SimTime,
-        node: usize,
-        change: &NodeChange<'_>,
-        disk: &Disk,
-    ) {
+    pub(super) fn see_change(&mut self, at: SimTime, node: usize, change: &NodeChange<'_>) {
         let health = self.of_mut(node);
         health.has_refused |= change.ends_process();
         match change {
@@ -176,20 +156,6 @@ impl Health {
             NodeChange::LostDirty { .. } => health.see_io_error(at, OpKind::Sync, ""),
             NodeChange::Damaged(done) => {
                 health.corrupted.insert(done.path.clone());
-                if done.path.ends_with(".timeindex")
-                    && let Some(file) = disk.read_file(&done.path)
-                {
-                    // Recovery may drop a corrupt last entry like a torn write, which leaves the same gap as a truncated file.
-                    let start = done.at - done.at % TIME_ENTRY_BYTES;
-                    let entry = file
-                        .get(start..start + TIME_ENTRY_BYTES)
-                        .filter(|_| start + TIME_ENTRY_BYTES < file.len());
-                    health.corrupt_entries.push((
-                        done.path.clone(),
-                        start,
-                        entry.unwrap_or_default().to_vec(),
-                    ));
-                }
             }
             NodeChange::Wiped => (health.was_wiped, health.corrupted) = (true, BTreeSet::new()),
             _ if change.ends_process() => {

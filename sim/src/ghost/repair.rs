@@ -93,14 +93,11 @@ impl Ghost {
                 && last.map_or(0, |mark| mark.end)
                     == disk.content(*id).map_or(0, |(bytes, _)| bytes.len())
         };
-        // The CRC does not cover a batch's leader epoch.
-        let log = intact_prefix(disk, &directory, self.start(place));
-        let has_bad_epoch = !log.is_sorted_by_key(|mark| mark.leader_epoch);
+
         let known = &mut self.known[place.0];
         let is_only = known.promise.copies == 1;
         // An empty active segment shows a missing predecessor only by the offset of its first batch.
         if base > end
-            || has_bad_epoch
             || !disk.segments(&directory).iter().all(is_intact)
             || is_only && Some(&end) < known.opened_past.get(&node)
         {

@@ -1,4 +1,4 @@
-//! Missing and corrupt segments in a swarm, and the scrub that finds them.
+//! Missing segments and corrupt files in a swarm, and the scrub that finds them.
 
 use super::compaction::is_compacted;
 use crate::{
@@ -11,7 +11,31 @@ use crate::{
 /// The segments of the topics that the compaction audit writes.
 const COMPACTED_SEGMENTS: &str = "audit-*-compacted-0/*.log";
 
-/// Harms one segment in some cluster scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
+/// The other files that flipped fields are aimed at. All but the indexes are read only at a start.
+const AFTER_ANY_STOP: &[&str] = &[
+    "log-start-offset-checkpoint",
+    "*-offset-checkpoint",
+    "t0-*/leader-epoch-checkpoint",
+    "*/cleaner-checkpoint",
+    "*/write-times",
+    "*synced-mark*",
+    "unflushed-topics",
+    "journal",
+    "meta.properties*",
+    "*index",
+    "*.txnindex",
+    "*.snapshot",
+    "__cluster_metadata-0/quorum-state",
+];
+
+/// After a crash, the last writes to these are not known to be durable, so corruption there passes for a torn write.
+const AFTER_CLEAN_STOP: &[&str] = &[
+    "__cluster_metadata-0/*.log",
+    "*/partition.metadata",
+    ".kafka_cleanshutdown",
+];
+
+/// Harms one file in some cluster scenarios; if the node is running, its scrub is made faster. Call it after the audits are drawn.
 ///
 /// It draws from a stream of its own, so the other seeds run unchanged.
 #[must_use]
@@ -24,7 +48,7 @@ pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
     } else if stream.one_in(6) {
         Glob::new("t0-*/*.log")
     } else {
-        return scenario;
+        return with_flipped_field(scenario, stream);
     };
     let (node, at) = (
         stream.index(scenario.brokers),
@@ -48,6 +72,49 @@ pub fn with_bad_segments(scenario: Scenario, seed: u64) -> Scenario {
         clean: stream.one_in(2),
     };
     scenario.fault_at(at, fault)
+}
+
+/// Aims one flipped bit at an unprotected field, in half of the scenarios.
+fn with_flipped_field(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    if stream.one_in(2) {
+        return scenario;
+    }
+    let (node, at) = (
+        stream.index(scenario.brokers),
+        stream.within(3_000..=scenario.safety_ms.max(3_000)),
+    );
+    let damage = Damage::FlipField;
+    let segments = if is_compacted(&scenario) {
+        COMPACTED_SEGMENTS
+    } else {
+        "t0-*/*.log"
+    };
+    let (file, clean) = match stream.below(8) {
+        0 => {
+            return with_scrub(scenario, stream).fault_at(
+                at,
+                Fault::Corrupt {
+                    node,
+                    damage,
+                    file: Glob::new(segments),
+                },
+            );
+        }
+        1 => (segments, stream.one_in(2)),
+        2 | 3 => (*stream.pick(AFTER_CLEAN_STOP), true),
+        _ => (*stream.pick(AFTER_ANY_STOP), stream.one_in(3)),
+    };
+    let (file, down_ms) = (Glob::new(file), stream.magnitude(1..=2_000));
+    scenario.fault_at(
+        at,
+        Fault::Damage {
+            node,
+            damage,
+            file,
+            down_ms,
+            clean,
+        },
+    )
 }
 
 fn with_scrub(scenario: Scenario, stream: &mut Stream) -> Scenario {

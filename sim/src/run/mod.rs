@@ -150,9 +150,9 @@ fn audit(cluster: &mut Cluster, scenario: &Scenario) {
 }
 
 /// Makes a cluster with its topics, in the safety phase, without clients.
-pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release) -> Cluster {
+pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Cluster {
     let streams = Scenario::streams(seed);
-    let mut cluster = build(scenario, streams, release, &Watch::default());
+    let mut cluster = build(scenario, streams, release, watch);
     let ready = set_up(&mut cluster, scenario, streams);
     assert!(ready, "set-up did not end: {}", cluster.client_status());
     cluster.enter(Phase::Safety);

@@ -361,7 +361,7 @@ impl Scenario {
     /// Panics if the cluster does not become ready.
     #[must_use]
     pub fn cluster(&self, seed: u64, release: &Release) -> Cluster {
-        run::stand(self, seed, release)
+        run::stand(self, seed, release, &run::Watch::default())
     }
 
     /// Returns the partitions, as clients name them.

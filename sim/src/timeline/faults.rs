@@ -153,7 +153,7 @@ fn route(cut: &Cut, names: &Names) -> String {
 
 const fn corruption(damage: Damage) -> &'static str {
     match damage {
-        Damage::FlipBit => "bit flip in",
+        Damage::FlipBit | Damage::FlipField => "bit flip in",
         Damage::Cut => "truncation of",
         Damage::Zero => "zeroed bytes in",
         Damage::Remove => "removal of",

@@ -37,7 +37,7 @@ pub const METADATA_VERSION: &str = "seedlog.metadata.version";
 pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.version";
 
 /// The highest level of [`METADATA_VERSION`] that this build understands.
-pub const METADATA_VERSION_MAX: u16 = 4;
+pub const METADATA_VERSION_MAX: u16 = 5;
 
 /// Why bytes are not a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

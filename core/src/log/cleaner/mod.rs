@@ -197,12 +197,12 @@ impl Log {
         self.cleaner().checkpoint.exists()
     }
 
-    /// Returns a lower bound of the log end after a truncation to `offset`, which may lie in a gap.
-    pub(crate) fn end_after_truncation(&self, offset: Offset) -> Offset {
+    /// Returns a lower bound of the log end after a truncation to `offset`, which may lie in a gap or inside a batch.
+    pub(crate) fn end_after_truncation(&self, offset: Offset, may_split_batch: bool) -> Offset {
         let at = self
             .segments()
             .floor(offset)
-            .filter(|_| self.cleaner().checkpoint.exists());
+            .filter(|_| may_split_batch || self.cleaner().checkpoint.exists());
         at.map_or(offset, |at| self.segments()[at].base)
     }
 
@@ -217,8 +217,9 @@ impl Log {
         if self.cleaner().checkpoint.exists() {
             self.source(cx).0.clear_resume_points();
             let progress = self.cleaner().checkpoint.progress();
-            let is_outdated = progress
-                .is_none_or(|progress| progress.first_dirty > self.end_after_truncation(offset));
+            let is_outdated = progress.is_none_or(|progress| {
+                progress.first_dirty > self.end_after_truncation(offset, false)
+            });
             // An empty log keeps the offset that it has just inherited for its first batches.
             let lowers_removal_offset = self.start() < self.end() && offset < self.removals().end;
             if lowers_removal_offset {

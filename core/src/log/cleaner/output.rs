@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use crate::{
+    batch::{Batch, BatchHeader},
     ids::Offset,
     log::{
         Log, LogContext,
@@ -40,6 +41,8 @@ pub(in crate::log) fn swap_steps(
 pub(super) struct Output {
     dir: FilePath,
     base: Offset,
+    /// The offset after the last batch.
+    next: Offset,
     /// In the order of [`FileKind::ALL`].
     files: [FileId; 3],
     index: MemoryIndex,
@@ -53,6 +56,7 @@ impl Output {
         let output = Self {
             dir: dir.clone(),
             base,
+            next: base,
             files: FileKind::ALL.map(|_| cx.storage.new_file()),
             index: MemoryIndex::new(base),
             buffer: Vec::new(),
@@ -88,7 +92,19 @@ impl Output {
             .map(i32::unsigned_abs)
     }
 
-    pub(super) fn push(&mut self, batch: &[u8], index_interval: u32) {
+    /// No CRC covers a base offset. With a filler in each gap, every batch touches its neighbours, and cannot shift unnoticed.
+    pub(super) fn push(&mut self, log: &Log, batch: &[u8]) {
+        let header = BatchHeader::read(batch).expect("the batch is valid");
+        let index_interval = log.config().index_interval_bytes;
+        if log.integrity.writes_checksums
+            && let Some(filler) = Batch::filler(header, self.next..header.base_offset())
+        {
+            self.append(filler.head(), index_interval);
+        }
+        self.append(batch, index_interval);
+    }
+
+    fn append(&mut self, batch: &[u8], index_interval: u32) {
         let BatchMetadata {
             last,
             size,
@@ -106,6 +122,7 @@ impl Output {
                 index_interval,
             );
         }
+        self.next = last + 1;
         self.buffer.extend_from_slice(batch);
     }
 

@@ -325,7 +325,7 @@ impl Pass {
             }
             return Ok(());
         };
-        let (now_ms, interval) = (cx.now.wall.as_millis(), log.config().index_interval_bytes);
+        let now_ms = cx.now.wall.as_millis();
         let left_in_group =
             (self.source + 1 == self.group.end).then_some((size - self.cursor.at) as usize);
         let work_max = self.filter.work() + CHUNK_BYTES as usize;
@@ -344,8 +344,8 @@ impl Pass {
                     batch,
                     left_in_group == Some(at + batch.len()),
                 ) {
-                    BatchRetention::Keep => output.push(batch, interval),
-                    BatchRetention::Replace(batch) => output.push(&batch.to_bytes(), interval),
+                    BatchRetention::Keep => output.push(log, batch),
+                    BatchRetention::Replace(batch) => output.push(log, &batch.to_bytes()),
                     BatchRetention::Remove => {}
                 }
             } else {

@@ -189,7 +189,11 @@ impl Producers {
 
     pub(super) fn checkpoint(&mut self, end: Offset, is_closing: bool) {
         self.store.retry_marker();
-        if is_closing || self.bytes_since_snapshot >= CHECKPOINT_BYTES_MIN {
+        // A first snapshot shows that the log has producers even if the `.producers` file is lost.
+        if is_closing
+            || self.store.latest().is_none()
+            || self.bytes_since_snapshot >= CHECKPOINT_BYTES_MIN
+        {
             self.take_snapshot(end);
         }
     }

@@ -3,7 +3,8 @@
 //! Kafka writes only a producer's last batch, and its reader keeps the last entry of each producer id. We write the whole window,
 //! oldest first: the file stays valid for Kafka, and all five batches survive a restart.
 //!
-//! Entries with a negative producer id and no batch carry the `.txnindex` digests and the markers above the high watermark.
+//! Entries with a negative producer id and no batch carry the `.txnindex` digests, the markers above the high watermark and
+//! the snapshot's offset.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -25,6 +26,7 @@ const SKEW_MS_MAX: u64 = 1_000;
 const NO_OFFSET: Offset = -1;
 const INDEX_FILE: i64 = -1;
 const UNREPLICATED: i64 = -2;
+const OWN_OFFSET: i64 = -3;
 
 pub(super) fn encode(table: &ProducerTable, index: &[Digest]) -> Bytes {
     let mut out: Vec<u8> = Vec::new();
@@ -57,16 +59,30 @@ pub(super) fn encode(table: &ProducerTable, index: &[Digest]) -> Bytes {
         .unreplicated
         .iter()
         .map(|entry| (UNREPLICATED, 0, 0, entry.first_open, entry.marker));
-    for (kind, entries, crc, first, last) in files.chain(markers) {
-        out.put_i64(kind);
-        out.put_u16(entries);
-        out.put_u32(crc);
-        out.put_i64(NO_OFFSET);
-        out.put_i64(first);
-        out.put_i64(last);
-        out.put_i64(NO_OFFSET);
+    for entry in files.chain(markers) {
+        put_extension(&mut out, entry);
     }
     checksummed::encode(&out, ENTRY_BYTES)
+}
+
+/// Adds its offset to an encoded snapshot, which otherwise only the file's name holds.
+pub(super) fn with_offset(file: &[u8], offset: Offset) -> Bytes {
+    let mut out = file[checksummed::HEADER_BYTES..].to_vec();
+    put_extension(&mut out, (OWN_OFFSET, 0, 0, offset, offset));
+    checksummed::encode(&out, ENTRY_BYTES)
+}
+
+fn put_extension(
+    out: &mut Vec<u8>,
+    (kind, entries, crc, first, last): (i64, u16, u32, Offset, Offset),
+) {
+    out.put_i64(kind);
+    out.put_u16(entries);
+    out.put_u32(crc);
+    out.put_i64(NO_OFFSET);
+    out.put_i64(first);
+    out.put_i64(last);
+    out.put_i64(NO_OFFSET);
 }
 
 /// Parses the snapshot taken at `offset`; `None` if it is corrupt.
@@ -89,6 +105,7 @@ pub(super) fn decode(file: &[u8], offset: Offset) -> Option<(ProducerTable, Vec<
                     marker: last,
                     first_open: first,
                 }),
+                OWN_OFFSET if first == offset => {}
                 _ => return None,
             }
             continue;

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::aborted::{AbortedIndex, Digest};
+use super::{
+    aborted::{AbortedIndex, Digest},
+    snapshot,
+};
 use crate::{
     ids::Offset,
     log::{
@@ -231,6 +234,11 @@ impl SnapshotStore {
             self.queued.take_if(|(offset, _)| *offset <= written_end)
         {
             let (path, temporary) = (snapshot_path(io.dir, offset), io.dir.join(TEMPORARY));
+            let content = if io.writes_checksums {
+                snapshot::with_offset(&content, offset)
+            } else {
+                content
+            };
             Task::Snapshot(
                 offset,
                 AtomicFile::start_under(io.storage, io.owner, path, temporary, content),

@@ -6,18 +6,20 @@ use bytes::Bytes;
 
 use super::{Finding, Next, Reader, ScrubStep, Source, Walker};
 use crate::{
+    event::OfflineReason,
     ids::Offset,
     log::{
         Log, LogContext, LogState, LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome,
         ReadRequest, side_files::Failure,
     },
     storage::{Completion, OpResult},
+    time::Instant,
 };
 
 impl Log {
     /// Reads whole batches from `request.offset` on, below `request.limit`.
     pub fn read(&mut self, cx: &mut LogContext<'_>, request: ReadRequest) -> ReadOutcome {
-        if let Some(outcome) = self.read_without_copy(&request) {
+        if let Some(outcome) = self.read_without_copy(cx.now.instant, &request) {
             return outcome;
         }
         let request = request.limited_to(self.written_end());
@@ -32,13 +34,13 @@ impl Log {
     }
 
     /// Returns whether [`Self::read`] would start a disk read.
-    pub(crate) fn needs_disk(&self, request: &ReadRequest) -> bool {
-        self.read_without_copy(request).is_none()
+    pub(crate) fn needs_disk(&self, now: Instant, request: &ReadRequest) -> bool {
+        self.read_without_copy(now, request).is_none()
             && self.reader().tail_cache.find(request.offset).is_none()
     }
 
     /// Returns the outcome if it is an error, empty, or a file range from the tail index.
-    fn read_without_copy(&self, request: &ReadRequest) -> Option<ReadOutcome> {
+    fn read_without_copy(&self, now: Instant, request: &ReadRequest) -> Option<ReadOutcome> {
         let (segments, durability) = (self.segments(), self.durability());
         match self
             .check_readable()
@@ -47,7 +49,7 @@ impl Log {
             Ok(()) => {
                 let request = request.limited_to(self.written_end());
                 self.reader()
-                    .read_tail(segments, &request)
+                    .read_tail(now, segments, &request)
                     .map(ReadOutcome::Ready)
             }
             Err(error) => Some(ReadOutcome::Failed(error)),
@@ -66,7 +68,7 @@ impl Log {
         }
         let (reader, mut src) = self.source(cx);
         let (outcome, next) = reader.start_lookup(&mut src, id, target);
-        self.follow_up(cx, next);
+        follow_up(self, cx, next);
         outcome
     }
 
@@ -92,8 +94,8 @@ impl Log {
         cx: &mut LogContext<'_>,
         completion: Completion,
     ) {
-        let (reader, mut src) = self.source(cx);
-        reader.on_scrub_completion(&mut src, completion);
+        let (reader, src) = self.source(cx);
+        reader.on_scrub_completion(&src, completion);
     }
 
     pub(crate) fn go_offline_for(&mut self, cx: &mut LogContext<'_>, finding: Finding) {
@@ -121,23 +123,7 @@ impl Log {
     ) {
         let (reader, mut src) = self.source(cx);
         let next = step(reader, &mut src);
-        self.follow_up(cx, next);
-    }
-
-    fn follow_up(&mut self, cx: &mut LogContext<'_>, next: Next) {
-        match next {
-            Next::Nothing => {}
-            Next::GoOffline(failure) => self.go_offline(cx, failure),
-            Next::Wake(base) => {
-                for id in self.reader().waiting_for_index(base) {
-                    self.run_reader(cx, |reader, src| {
-                        reader.on_read(src, id, Ok(OpResult::Data(Bytes::new())))
-                    });
-                }
-                self.resume_retention(cx);
-            }
-            Next::ResumeRetention => self.resume_retention(cx),
-        }
+        follow_up(self, cx, next);
     }
 
     pub(in crate::log) fn source<'a>(
@@ -165,6 +151,41 @@ impl Log {
             log_end: self.end(),
             may_have_gaps: self.may_have_gaps(),
             planted: self.planted(),
+        }
+    }
+}
+
+fn follow_up(log: &mut Log, cx: &mut LogContext<'_>, next: Next) {
+    match next {
+        Next::Nothing => {}
+        Next::GoOffline(Failure::Offline(
+            file,
+            _,
+            OfflineReason::CORRUPT | OfflineReason::Missing,
+        )) if log.integrity.survives_corrupt_reads => {
+            let (reader, mut src) = log.source(cx);
+            src.env
+                .report_corrupt(file, "replicas get a snapshot instead");
+            reader.fail_jobs(src.env.events, ReadError::Unreadable);
+        }
+        Next::Verified { has_wrong_epoch } => log.on_boundary_read(cx, has_wrong_epoch),
+        Next::GoOffline(failure) => log.go_offline(cx, failure),
+        Next::Wake(base) => {
+            for id in log.reader().waiting_for_index(base) {
+                log.run_reader(cx, |reader, src| {
+                    reader.on_read(src, id, Ok(OpResult::Data(Bytes::new())))
+                });
+            }
+            log.resume_retention(cx);
+        }
+        Next::ResumeRetention => log.resume_retention(cx),
+    }
+}
+
+pub(in crate::log) fn verify_batches(log: &mut Log, cx: &mut LogContext<'_>, offsets: &[Offset]) {
+    for offset in offsets {
+        if log.state() == LogState::Opening {
+            log.run_reader(cx, |reader, src| reader.verify(src, *offset));
         }
     }
 }

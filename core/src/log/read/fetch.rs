@@ -1,12 +1,11 @@
 //! Fetches: from the tail index without a disk read, otherwise by an index search and one bounded read.
 //!
-//! Batches that this process has neither written nor verified are checked before they are served. A corrupt one takes the log
-//! offline and is never sent.
+//! All but the newest batches are verified each time they are served. A corrupt one takes the log offline and is never sent.
 
 use bytes::Bytes;
 
 use super::{
-    Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd, range,
+    Cursor, Job, Next, Reader, ResumePoint, Source, Walk, WalkEnd,
     slice::Selection,
     walk::{Seek, feed_offsets},
 };
@@ -14,17 +13,20 @@ use crate::{
     event::OfflineReason,
     ids::Offset,
     log::{
-        FetchSlice, LogEvent, ReadError, ReadRequest, durability::Durability,
+        FetchSlice, LogEvent, ReadError, ReadId, ReadRequest, Replicas, durability::Durability,
         index_search::IndexSearch, offset_index::OffsetEntry, segment::FileKind,
         segments::Segments, side_files::offline_reason,
     },
     storage::{FileRange, StorageFault},
+    time::Instant,
 };
 
 pub(super) const READ_BYTES_MAX: u32 = 8 << 20;
 /// The smallest read worth its round trip.
 const READ_BYTES_MIN: u32 = 64 << 10;
 const RESUME_POINTS_MAX: usize = 32;
+/// The id of the reads of [`Reader::verify`].
+pub(super) const VERIFICATION: ReadId = ReadId(u64::MAX);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Fetch {
@@ -39,8 +41,8 @@ pub(super) struct Fetch {
 pub(super) enum Stage {
     Search(IndexSearch<OffsetEntry>),
     Data(Cursor),
-    /// The end of a file range that starts at this position.
-    Range(u32, range::Step),
+    /// The header at the index entry that ends a file range, which starts at this position.
+    Range(u32, OffsetEntry),
     Rebuild,
 }
 
@@ -48,12 +50,16 @@ impl Reader {
     /// Serves a request that is empty, or whose batches are in the tail index.
     pub(super) fn read_tail(
         &self,
+        now: Instant,
         segments: &Segments,
         request: &ReadRequest,
     ) -> Option<FetchSlice> {
         let has_no_room = request.max_bytes == 0 && !request.min_one_batch;
         if request.offset >= request.limit || has_no_room {
             return Some(FetchSlice::empty(request.offset));
+        }
+        if !self.is_trusted(now, segments, request.offset) {
+            return None;
         }
         let span = self.tail_index.find(
             request.offset,
@@ -70,6 +76,20 @@ impl Reader {
             len: span.size,
         };
         Some(FetchSlice::ranged(span.base, span.next, range))
+    }
+
+    /// Verifies the batch that holds `offset`, for recovery.
+    pub(in crate::log) fn verify(&mut self, src: &mut Source<'_>, offset: Offset) -> Next {
+        let request = ReadRequest {
+            offset,
+            max_bytes: 1,
+            min_one_batch: true,
+            limit: Offset::MAX,
+            settled: 0,
+            id: VERIFICATION,
+        };
+        let id = self.new_job();
+        self.start_fetch(src, id, request)
     }
 
     pub(super) fn start_fetch(
@@ -99,7 +119,11 @@ impl Reader {
             None => src.walker().seek(at, offset),
         };
         match seek {
-            Seek::At(cursor) if cursor.is_exact && offset < request.range_limit() => {
+            Seek::At(cursor)
+                if cursor.is_exact
+                    && offset < request.range_limit()
+                    && self.is_trusted(src.env.now.instant, src.segments, offset) =>
+            {
                 self.start_range(src, fetch, at, cursor.at)
             }
             Seek::At(cursor) => self.fetch_data(src, fetch, cursor, 0),
@@ -120,7 +144,7 @@ impl Reader {
         }
         match stage {
             Stage::Search(mut search) => {
-                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes, |it| it.relative)) {
+                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes)) {
                     self.fetch_search(src, fetch, search)
                 } else {
                     self.fetch_after_rebuild(src, fetch)
@@ -130,7 +154,7 @@ impl Reader {
                 Ok(bytes) => self.on_fetch_data(src, fetch, cursor, &bytes),
                 Err(fault) => self.fail_fetch(src, fetch, cursor, offline_reason(fault)),
             },
-            Stage::Range(from, step) => self.on_range_read(src, fetch, from, step, result),
+            Stage::Range(from, entry) => self.on_range_read(src, fetch, from, entry, result),
             Stage::Rebuild => self.start_fetch(src, fetch.id, fetch.request),
         }
     }
@@ -176,7 +200,7 @@ impl Reader {
         mut cursor: Cursor,
         bytes: &Bytes,
     ) -> Next {
-        let (request, read_from) = (fetch.request, cursor.at);
+        let request = fetch.request;
         let mut selected = Selection::new(request.offset);
         let end = src
             .walker()
@@ -188,14 +212,9 @@ impl Reader {
             });
         match end {
             _ if selected.size > 0 || selected.is_done => {
-                let segment = src.segments.find_mut(fetch.segment).expect("it was walked");
-                // A range to the end of a verified segment would step over the missing records.
+                let segment = src.segments.find(fetch.segment).expect("it was walked");
                 if selected.size > 0 && !matches!(end, WalkEnd::Short) {
                     self.add_resume_point(selected.next, fetch.segment, cursor.at);
-                    let from = u32::try_from(selected.from).expect("a read is below 4 GiB");
-                    segment
-                        .verified
-                        .add(read_from.saturating_add(from), cursor.at);
                 }
                 let range = selected.range(&request, segment, cursor.at);
                 respond(
@@ -203,6 +222,15 @@ impl Reader {
                     &request,
                     Ok(range.unwrap_or_else(|| selected.slice(bytes))),
                 )
+            }
+            WalkEnd::Corrupt
+                if cursor.has_wrong_epoch
+                    && request.id == VERIFICATION
+                    && src.env.integrity.replicas == Some(Replicas::One) =>
+            {
+                Next::Verified {
+                    has_wrong_epoch: true,
+                }
             }
             WalkEnd::Stopped | WalkEnd::Corrupt if cursor.from_index => {
                 self.fetch_after_rebuild(src, fetch)
@@ -289,6 +317,11 @@ pub(super) fn respond(
     result: Result<FetchSlice, ReadError>,
 ) -> Next {
     let id = request.id;
+    if id == VERIFICATION {
+        return Next::Verified {
+            has_wrong_epoch: false,
+        };
+    }
     src.env.events.push(LogEvent::ReadDone { id, result });
     Next::Nothing
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 
 use super::{
     Cursor, Job, Next, Reader, Source, Walk, WalkEnd,
+    time_check::{self, TimeCheck},
     walk::{Seek, feed_offsets, feed_times},
 };
 use crate::{
@@ -26,6 +27,7 @@ use crate::{
 };
 
 const CHUNK_BYTES: u32 = 256 << 10;
+const CHECK_BYTES: u32 = 32 << 10;
 /// The limit on the decompressed size of one batch.
 pub(crate) const RECORDS_BYTES_MAX: usize = 256 << 20;
 
@@ -37,6 +39,7 @@ pub(super) struct Lookup {
     pub(super) time: Option<i64>,
     /// The segment being searched. Earlier ones are ruled out.
     pub(super) segment: Offset,
+    pub(super) check: Option<TimeCheck>,
 }
 
 /// What a lookup waits for.
@@ -84,12 +87,14 @@ impl Reader {
             read_id,
             time,
             segment: first.base,
+            check: None,
         };
         (LookupOutcome::Pending, self.choose_segment(src, lookup))
     }
 
     /// Chooses the segment to search. It starts over after each largest timestamp that must be loaded.
     pub(super) fn choose_segment(&mut self, src: &mut Source<'_>, mut lookup: Lookup) -> Next {
+        lookup.check = None;
         let mut best: Option<(Offset, MaxTimestamp)> = None;
         let first = match lookup.time {
             None => 0,
@@ -111,6 +116,9 @@ impl Reader {
                     None => self.lookup_after_rebuild(src, lookup),
                 };
             };
+            if segment.is_max_unconfirmed && segment.memory().is_none() {
+                return time_check::confirm_max(self, src, lookup, max);
+            }
             match lookup.time {
                 Some(time) if max.timestamp >= time && segment.size > 0 => {
                     return self.search_time(src, lookup, at, time);
@@ -147,7 +155,7 @@ impl Reader {
                 }
             }
             Stage::OffsetIndex(mut search) => {
-                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes, |it| it.relative)) {
+                if result.is_ok_and(|bytes| feed_offsets(&mut search, &bytes)) {
                     return self.search_offset_file(src, lookup, search);
                 }
             }
@@ -155,6 +163,9 @@ impl Reader {
                 return match result {
                     _ if !src.is_unchanged(lookup.segment, generation) => {
                         self.choose_segment(src, lookup)
+                    }
+                    Ok(bytes) if lookup.check.is_some() => {
+                        time_check::on_check_data(self, src, lookup, cursor, &bytes)
                     }
                     Ok(bytes) => self.on_lookup_data(src, lookup, cursor, &bytes),
                     Err(fault) => self.fail_lookup(src, lookup, cursor, offline_reason(fault)),
@@ -209,10 +220,20 @@ impl Reader {
             .filter(|_| !is_exact)
             .map_or(base, |ceiling| ceiling.offset(base).saturating_sub(1));
         let from = floor.map_or(base, |floor| floor.offset(base)).max(before);
-        self.seek_offset(src, lookup, from.max(src.segments.start()))
+        let absolute = |entry: TimeEntry| MaxTimestamp {
+            timestamp: entry.timestamp,
+            offset: entry.offset(base),
+        };
+        let entries = [floor, ceiling.filter(|_| !is_exact)].map(|entry| entry.map(absolute));
+        time_check::confirm_and_scan(self, src, lookup, entries, from.max(src.segments.start()))
     }
 
-    fn seek_offset(&mut self, src: &mut Source<'_>, lookup: Lookup, from: Offset) -> Next {
+    pub(super) fn seek_offset(
+        &mut self,
+        src: &mut Source<'_>,
+        lookup: Lookup,
+        from: Offset,
+    ) -> Next {
         let Some(at) = src.segments.index_of(lookup.segment) else {
             return self.choose_segment(src, lookup);
         };
@@ -237,14 +258,15 @@ impl Reader {
         self.submit(src, lookup.id, job, read)
     }
 
-    fn lookup_data(
+    pub(super) fn lookup_data(
         &mut self,
         src: &mut Source<'_>,
         lookup: Lookup,
         mut cursor: Cursor,
         bytes_min: u32,
     ) -> Next {
-        let Some(read) = src.data_read(lookup.segment, &mut cursor, CHUNK_BYTES.max(bytes_min))
+        let chunk_bytes = lookup.check.map_or(CHUNK_BYTES, |_| CHECK_BYTES);
+        let Some(read) = src.data_read(lookup.segment, &mut cursor, chunk_bytes.max(bytes_min))
         else {
             return self.lookup_next_segment(src, lookup);
         };
@@ -296,6 +318,9 @@ impl Reader {
     }
 
     fn lookup_next_segment(&mut self, src: &mut Source<'_>, mut lookup: Lookup) -> Next {
+        if lookup.check.is_some() {
+            return time_check::on_wrong_entry(self, src, lookup);
+        }
         if lookup.time.is_none() {
             return respond(src, lookup, Ok(None));
         }
@@ -303,7 +328,7 @@ impl Reader {
         self.choose_segment(src, lookup)
     }
 
-    fn lookup_after_rebuild(&mut self, src: &mut Source<'_>, lookup: Lookup) -> Next {
+    pub(super) fn lookup_after_rebuild(&mut self, src: &mut Source<'_>, lookup: Lookup) -> Next {
         self.park(lookup.id, Job::Lookup(lookup, Stage::Rebuild));
         self.rebuild_index(src, lookup.segment)
     }

@@ -5,21 +5,25 @@ mod fetch;
 mod lookup;
 mod range;
 mod rebuild;
+mod recent;
 mod scrub;
 mod slice;
 mod tail_cache;
 mod tail_index;
+mod time_check;
 mod walk;
 
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::Bytes;
 
+pub(super) use self::entry::verify_batches;
 pub(super) use self::walk::{Cursor, Walk, WalkEnd, Walker};
 use self::{
     fetch::Fetch,
     lookup::Lookup,
     rebuild::Rebuild,
+    recent::RecentWrites,
     scrub::Scrub,
     tail_cache::TailCache,
     tail_index::{Span, TailIndex},
@@ -36,7 +40,7 @@ use super::{
     retention::RetentionCheck,
     scan::BatchMetadata,
     segment::FileKind,
-    segments::Segments,
+    segments::{BatchWrite, Segments},
     side_files::Failure,
 };
 use crate::{
@@ -44,6 +48,7 @@ use crate::{
     ids::Offset,
     planted::PlantedSet,
     storage::{FileOp, OpResult, StorageFault, WriteData},
+    time::Instant,
 };
 
 /// The reads in progress, and the caches in front of the segments.
@@ -55,6 +60,7 @@ pub(super) struct Reader {
     next_job: u64,
     tail_index: TailIndex,
     tail_cache: TailCache,
+    recent: RecentWrites,
     resume_points: Vec<ResumePoint>,
     /// The retention check that waits for a segment's largest timestamp, and whether it has a time index read in flight.
     retention: Option<(RetentionCheck, bool)>,
@@ -95,6 +101,10 @@ pub(super) enum Next {
     /// Wake the jobs that waited for this segment's indexes, then resume retention.
     Wake(Offset),
     ResumeRetention,
+    /// A read of [`Reader::verify`] has ended.
+    Verified {
+        has_wrong_epoch: bool,
+    },
 }
 
 impl Reader {
@@ -118,6 +128,7 @@ impl Reader {
     pub(super) fn fail_jobs(&mut self, events: &mut Vec<LogEvent>, error: ReadError) {
         for job in std::mem::take(&mut self.jobs).into_values() {
             match job {
+                Job::Fetch(fetch, _) if fetch.request.id == fetch::VERIFICATION => {}
                 Job::Fetch(fetch, _) => events.push(LogEvent::ReadDone {
                     id: fetch.request.id,
                     result: Err(error),
@@ -196,7 +207,15 @@ impl Reader {
             .push(offsets, data.head.as_slice(), &data.body);
     }
 
-    pub(super) fn index_batch(&mut self, facts: &BatchMetadata, segment: Offset, position: u32) {
+    /// Returns whether the records from `offset` on may be sent without being read.
+    fn is_trusted(&self, now: Instant, segments: &Segments, offset: Offset) -> bool {
+        segments.last().is_some_and(|active| active.base <= offset)
+            && self.recent.contains(now, offset)
+    }
+
+    pub(super) fn index_batch(&mut self, now: Instant, facts: &BatchMetadata, write: &BatchWrite) {
+        let (segment, position) = (write.segment(), write.position());
+        self.recent.on_append(now, facts.base);
         self.tail_index.push(Span {
             base: facts.base,
             next: facts.next(),

@@ -1,4 +1,4 @@
-//! Serves verified bytes as a file range, without reading them.
+//! Serves recent writes that have left the tail index as a file range, without reading them.
 //!
 //! The range ends at an offset index entry, confirmed by one batch header. If any step fails, the fetch reads and verifies
 //! the batches instead.
@@ -10,27 +10,17 @@ use bytes::Bytes;
 use super::{
     Job, Next, Reader, Source,
     fetch::{Fetch, Stage, respond},
-    walk::feed_offsets,
 };
 use crate::{
     ids::Offset,
     log::{
         FetchSlice,
-        index_search::IndexSearch,
         offset_index::OffsetEntry,
         scan::{BatchMetadata, HEADER_BYTES},
-        segment::{FileKind, Indexes},
+        segment::FileKind,
     },
     storage::{FileOp, FileRange, StorageFault},
 };
-
-#[derive(Debug)]
-pub(super) enum Step {
-    /// Searches the offset index for the last batch that starts within the fetch's byte limit.
-    Search(IndexSearch<OffsetEntry>),
-    /// Reads that batch's header, whose base offset is the next fetch offset.
-    Header(OffsetEntry),
-}
 
 impl Reader {
     /// Starts a fetch whose first batch is at position `from` of the segment at index `at`.
@@ -47,25 +37,16 @@ impl Reader {
             from.saturating_add(fetch.request.max_bytes),
         );
         let written = segment.written;
-        if !segment.verified.contains(from, to_max.min(written)) {
-            return self.read_instead(src, fetch, from);
-        }
+
         let takes_rest = written == segment.size && to_max >= written && written > from;
         if takes_rest && segment_end <= fetch.request.range_limit() {
             return self.send_range(src, fetch, from..written, segment_end);
         }
-        match &segment.indexes {
-            Indexes::Memory(index) => {
-                let after = index.offsets().partition_point(|it| it.position <= to_max);
-                let last = index.offsets()[..after].last().copied();
-                self.read_end_header(src, fetch, from, last)
-            }
-            Indexes::Files { offsets, .. } => {
-                let search = IndexSearch::new(i64::from(to_max), *offsets);
-                self.search_end(src, fetch, from, search)
-            }
-            Indexes::Broken => self.read_instead(src, fetch, from),
-        }
+        let entries = segment.memory().map_or(&[][..], |index| index.offsets());
+        let last = entries[..entries.partition_point(|it| it.position <= to_max)]
+            .last()
+            .copied();
+        self.read_end_header(src, fetch, from, last)
     }
 
     pub(super) fn on_range_read(
@@ -73,41 +54,17 @@ impl Reader {
         src: &mut Source<'_>,
         fetch: Fetch,
         from: u32,
-        step: Step,
+        entry: OffsetEntry,
         result: Result<Bytes, StorageFault>,
     ) -> Next {
-        match (step, result) {
-            (Step::Search(mut search), Ok(bytes)) => {
-                if feed_offsets(&mut search, &bytes, |entry| entry.position) {
-                    return self.search_end(src, fetch, from, search);
-                }
-            }
-            (Step::Header(entry), Ok(bytes)) => {
-                if let Some(facts) = BatchMetadata::read(&bytes)
-                    && facts.last == entry.offset(fetch.segment)
-                    && facts.base > fetch.request.offset
-                    && facts.base <= fetch.request.range_limit()
-                {
-                    return self.send_range(src, fetch, from..entry.position, facts.base);
-                }
-            }
-            (_, Err(_)) => {}
+        if let Some(facts) = result.ok().and_then(|bytes| BatchMetadata::read(&bytes))
+            && facts.last == entry.offset(fetch.segment)
+            && facts.base > fetch.request.offset
+            && facts.base <= fetch.request.range_limit()
+        {
+            return self.send_range(src, fetch, from..entry.position, facts.base);
         }
         self.read_instead(src, fetch, from)
-    }
-
-    fn search_end(
-        &mut self,
-        src: &mut Source<'_>,
-        fetch: Fetch,
-        from: u32,
-        search: IndexSearch<OffsetEntry>,
-    ) -> Next {
-        let Some(read) = src.index_read(fetch.segment, FileKind::OffsetIndex, &search) else {
-            return self.read_end_header(src, fetch, from, search.floor());
-        };
-        let stage = Stage::Range(from, Step::Search(search));
-        self.submit(src, fetch.id, Job::Fetch(fetch, stage), read)
     }
 
     fn read_end_header(
@@ -131,7 +88,7 @@ impl Reader {
             at: u64::from(entry.position),
             len: u32::try_from(HEADER_BYTES).unwrap_or(u32::MAX),
         };
-        let stage = Stage::Range(from, Step::Header(entry));
+        let stage = Stage::Range(from, entry);
         self.submit(src, fetch.id, Job::Fetch(fetch, stage), read)
     }
 

@@ -5,11 +5,11 @@
 
 use std::ops::Range;
 
-use super::{Cursor, Reader, Source, Walk, WalkEnd};
+use super::{Cursor, Reader, RecentWrites, Source, Walk, WalkEnd};
 use crate::{
     event::OfflineReason,
     ids::Offset,
-    log::{scan::is_crc_valid, segment::FileKind, side_files::offline_reason, verified::Verified},
+    log::{scan::is_crc_valid, segment::FileKind, side_files::offline_reason},
     storage::{Completion, FileOp, FilePath, OpId, OpResult, Owner},
 };
 
@@ -66,6 +66,8 @@ impl Reader {
             })
         });
         if let Some(finding) = scrub.finding {
+            // In case the log stays in service.
+            self.recent = RecentWrites::default();
             return ScrubStep::Found(finding);
         }
         scrub.remaining = scrub.remaining.start.max(start)..scrub.remaining.end.min(end);
@@ -82,7 +84,7 @@ impl Reader {
             .max(scrub.needed_bytes)
             .min(segment.written - cursor.at);
         if len == 0 {
-            return ScrubStep::Found(self.distrust(src, at, cursor.at, OfflineReason::Missing));
+            return ScrubStep::Found(finding(src, at, cursor.at, OfflineReason::Missing));
         }
         cursor.requested = len;
         let env = &mut src.env;
@@ -107,7 +109,7 @@ impl Reader {
         ops.is_some_and(|ops| ops.contains(&id))
     }
 
-    pub(super) fn on_scrub_completion(&mut self, src: &mut Source<'_>, completion: Completion) {
+    pub(super) fn on_scrub_completion(&mut self, src: &Source<'_>, completion: Completion) {
         let result = match completion.result {
             Ok(OpResult::Data(chunk)) => Ok(chunk),
             Ok(_) => return,
@@ -126,29 +128,10 @@ impl Reader {
                     scrub.remaining.start = scrub.remaining.start.max(verified.unwrap_or(base));
                     (scrub.cursor, scrub.needed_bytes) = (Some((base, cursor)), needed_bytes);
                 }
-                Err(reason) => scrub.finding = Some(self.distrust(src, at, cursor.at, reason)),
+                Err(reason) => scrub.finding = Some(finding(src, at, cursor.at, reason)),
             }
         }
         self.scrub = Some(scrub);
-    }
-
-    /// Makes fetches verify the segment at index `at` again, in case the log stays in service.
-    fn distrust(
-        &mut self,
-        src: &mut Source<'_>,
-        at: usize,
-        position: u32,
-        reason: OfflineReason,
-    ) -> Finding {
-        self.tail_index.clear();
-        let segment = src.segments.at_mut(at);
-        segment.verified = Verified::NONE;
-        segment.verified.append_from(segment.size);
-        Finding {
-            file: segment.path(src.env.dir, FileKind::Log),
-            at: u64::from(position),
-            reason,
-        }
     }
 
     /// Skips the offsets that the cleaner has just verified and rewritten.
@@ -164,6 +147,14 @@ impl Reader {
         if let Some(scrub) = &mut self.scrub {
             scrub.seek(scrub.remaining.start.min(offset));
         }
+    }
+}
+
+fn finding(src: &Source<'_>, at: usize, position: u32, reason: OfflineReason) -> Finding {
+    Finding {
+        file: src.segments[at].path(src.env.dir, FileKind::Log),
+        at: u64::from(position),
+        reason,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
         index_search::{IndexSearch, SearchStep},
         memory_index::MaxTimestamp,
         offset_index::{self, OFFSET_ENTRY_BYTES, OffsetEntry},
-        scan::{BatchMetadata, BatchOrder, Parsed, parse_batch},
+        scan::{BatchMetadata, BatchOrder, Parsed},
         segment::{FileKind, Indexes},
         segments::Segments,
         time_index::{TIME_ENTRY_BYTES, TimeEntry},
@@ -32,6 +32,8 @@ pub(in crate::log) struct Cursor {
     pub(super) from_index: bool,
     /// The wanted offset is the base offset of the batch here.
     pub(super) is_exact: bool,
+    /// The batch here is in order, but contradicts the leader epoch cache.
+    pub(super) has_wrong_epoch: bool,
 }
 
 /// How to find the batch of an offset.
@@ -79,6 +81,7 @@ impl Walker<'_> {
             requested: 0,
             from_index: false,
             is_exact: true,
+            has_wrong_epoch: false,
         }
     }
 
@@ -146,17 +149,37 @@ impl Walker<'_> {
                 return WalkEnd::EndOfSegment;
             }
             let rest = bytes.get(within..).unwrap_or_default();
-            let facts = match parse_batch(rest, u64::from(left)) {
+            let facts = match cursor.chain.parse(rest, u64::from(left)) {
                 Parsed::Batch(facts) => facts,
                 Parsed::Incomplete { .. } if is_short => return WalkEnd::Short,
                 Parsed::Incomplete { need } => return WalkEnd::More(need),
                 Parsed::Invalid => return self.on_invalid_batch(base, cursor),
             };
             let size = usize::try_from(facts.size).unwrap_or(0);
-            let epoch = self.epochs.epoch_for(facts.base);
-            let agrees = epoch.is_none_or(|epoch| epoch == facts.epoch);
-            if !agrees || facts.next() > segment_end || !cursor.chain.accept(&facts) {
+            let follows_gap = cursor.chain.gap_before(&facts).is_some();
+            let overlaps = follows_gap
+                && BatchMetadata::read(&rest[size..]).is_some_and(|next| next.base < facts.next());
+            if overlaps || facts.next() > segment_end || !cursor.chain.accept(&facts) {
                 return self.on_invalid_batch(base, cursor);
+            }
+            if self
+                .epochs
+                .epoch_for(facts.base)
+                .is_some_and(|epoch| epoch != facts.epoch)
+            {
+                cursor.has_wrong_epoch = true;
+                return WalkEnd::Corrupt;
+            }
+            if follows_gap
+                && self.ends_early(
+                    at,
+                    &Cursor {
+                        at: cursor.at + facts.size,
+                        ..*cursor
+                    },
+                )
+            {
+                return WalkEnd::Short;
             }
             match visit(&facts, within, &rest[..size]) {
                 Walk::On => {}
@@ -251,23 +274,20 @@ impl Source<'_> {
                 offset: entry.offset(base),
             })
             .filter(|max| max.timestamp >= 0 && max.offset < end);
-        self.segments.at_mut(at).max = max;
+        let segment = self.segments.at_mut(at);
+        (segment.max, segment.is_max_unconfirmed) = (max, true);
         max.is_some()
     }
 }
 
-/// Feeds offset index entries to a search by `key`; false if they are corrupt.
-pub(super) fn feed_offsets(
-    search: &mut IndexSearch<OffsetEntry>,
-    bytes: &[u8],
-    key: fn(&OffsetEntry) -> u32,
-) -> bool {
+/// Feeds offset index entries to a search; false if they are corrupt.
+pub(super) fn feed_offsets(search: &mut IndexSearch<OffsetEntry>, bytes: &[u8]) -> bool {
     let entries: Vec<_> = bytes
         .chunks_exact(OFFSET_ENTRY_BYTES)
         .filter_map(OffsetEntry::decode)
         .collect();
     entries.is_sorted_by(|a, b| a.position < b.position)
-        && search.feed(&entries, |entry| key(entry).into())
+        && search.feed(&entries, |entry| entry.relative.into())
 }
 
 /// Feeds time index entries to a search; false if they are corrupt.

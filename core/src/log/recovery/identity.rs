@@ -6,6 +6,7 @@
 use super::{Outcome, Progress, Recovery, Slot, Step};
 use crate::{
     event::{Event, OfflineReason},
+    ids::Uuid,
     log::{
         append::Writer,
         env::{Env, overwrite},
@@ -20,11 +21,18 @@ use crate::{
 impl Recovery {
     /// Compares the directory's topic id with the expected one.
     pub(super) fn identify(&mut self, w: &mut Writer<'_>) -> Outcome {
+        self.check = super::CrossCheck::parse(&self.reads.epochs.take().unwrap_or_default());
         let env = &mut w.env;
         let text = self.reads.metadata.as_ref();
-        let found = text.and_then(|text| partition_metadata::parse(text));
+        let mut found = text.and_then(|text| partition_metadata::parse(text));
+        let is_corrupt = |id: &mut Uuid| {
+            self.hint
+                .fresh
+                .is_some_and(|own| own != *id && partition_metadata::is_same_topic(*id, own))
+        };
+        let is_corrupt = found.take_if(is_corrupt).is_some();
         // Flushed offsets are checkpointed by topic id, so one above zero proves that the directory is ours.
-        let may_be_foreign = self.hint.shared_name && self.hint.synced == 0;
+        let may_be_foreign = self.hint.shared_name && self.hint.synced == 0 && !is_corrupt;
         let ignores_id = self.planted.has(Planted::B77);
         match (found, self.hint.fresh) {
             (found, None) => self.topic_id = found,
@@ -54,17 +62,7 @@ impl Recovery {
                 }
             }
             (None, Some(expected)) if !may_be_foreign || ignores_id => {
-                self.topic_id = Some(expected);
-                self.close_metadata(env);
-                self.step = Step::Metadata;
-                let (file, path) = (
-                    env.storage.new_file(),
-                    env.dir.join(partition_metadata::FILE_NAME),
-                );
-                for op in overwrite(file, path, partition_metadata::encode(expected)) {
-                    self.submit(env, op, Slot::MetadataWrite);
-                }
-                w.durability.on_metadata_written(file);
+                self.write_metadata(w, expected);
                 return Ok(None);
             }
             (Some(_), Some(_)) if !may_be_foreign => {
@@ -81,6 +79,23 @@ impl Recovery {
         }
         self.close_metadata(env);
         Ok(Some(self.identified()))
+    }
+
+    fn write_metadata(&mut self, w: &mut Writer<'_>, topic_id: Uuid) {
+        let env = &mut w.env;
+        (self.topic_id, self.step) = (Some(topic_id), Step::Metadata);
+        self.close_metadata(env);
+        let (file, path) = (
+            env.storage.new_file(),
+            env.dir.join(partition_metadata::FILE_NAME),
+        );
+        if self.flushed > 0 && !self.plan.segments.is_empty() {
+            env.report_corrupt(path.clone(), "it is written again");
+        }
+        for op in overwrite(file, path, partition_metadata::encode(topic_id)) {
+            self.submit(env, op, Slot::MetadataWrite);
+        }
+        w.durability.on_metadata_written(file);
     }
 
     pub(super) fn identified(&mut self) -> Progress {

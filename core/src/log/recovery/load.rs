@@ -9,15 +9,12 @@ use crate::{
     ids::Offset,
     log::{
         append::Writer,
-        checkpoint::parse_epochs,
         cleaner::CHECKPOINT_FILE,
         env::{Env, Pending},
-        epoch_cache::EpochCache,
         epochs::EPOCH_FILE,
         partition_metadata,
-        segment::{FileKind, Indexes, Segment},
+        segment::{FileKind, Indexes, Segment, parse_name},
         side_files::Failure,
-        verified::Verified,
     },
     planted::Planted,
     storage::FileOp,
@@ -34,8 +31,21 @@ impl Recovery {
             return;
         }
         self.step = Step::Clear;
-        self.plan = plan(&self.reads.listing, self.hint.log_start, env.config.compact);
+        // Only a verified log start offset tells which segments a `.deleted` file stands for.
+        let is_unverified = env.integrity.is_start_unverified;
+        let start = if is_unverified {
+            0
+        } else {
+            self.hint.log_start
+        };
+        let needs_start = env.config.compact || self.hint.shared_name && !is_unverified;
+        self.plan = plan(&self.reads.listing, start, needs_start);
+        // These indexes are the evidence of a lost segment, so they stay until the log is known to be whole.
+        self.plan.orphans.retain(|base| *base < self.flushed);
         for name in std::mem::take(&mut self.plan.remove_first) {
+            if parse_name(&name).is_some_and(|(base, _)| self.plan.orphans.contains(&base)) {
+                continue;
+            }
             let path = env.dir.join(&name);
             self.submit(env, FileOp::Remove { path }, Slot::Optional);
         }
@@ -74,28 +84,22 @@ impl Recovery {
 
     /// Loads the epochs and segments, and chooses the first segment to read.
     pub(super) fn load_segments(&mut self, w: &mut Writer<'_>) -> Outcome {
-        let epochs = self
-            .reads
-            .epochs
-            .as_ref()
-            .and_then(|text| parse_epochs(text).ok());
-        self.checkpointed_epochs = epochs.clone().map(EpochCache::from_entries);
+        self.check_start(w);
+        self.check_listing(&mut w.env)?;
+        let epochs = self.check.epochs.as_ref().map(|it| it.entries().to_vec());
         w.epochs
             .load(epochs.unwrap_or_default(), self.plan.epochs.is_none());
-        let is_empty = self.plan.segments.is_empty();
-        if (is_empty && self.flushed > self.hint.log_start) || self.lost_first_segment().is_some() {
-            let path = w.env.path(self.hint.log_start, FileKind::Log);
-            return Err(Failure::Offline(path, None, OfflineReason::Missing));
-        }
-        if is_empty {
+        if self.plan.segments.is_empty() {
             self.end = self.hint.log_start;
             return Ok(Some(self.done()));
         }
         self.adopt_segments(w)?;
-        if self.checkpointed_epochs.is_none() && self.recovery_point > w.segments.start() {
-            // Without the checkpoint, every batch must be read to rebuild the epochs.
-            (self.step, self.is_recovered) = (Step::Indexes, true);
-            self.open_segment(w);
+        let start = w.segments.start();
+        let starts_late =
+            self.hint.shared_name && !self.check.has_checksum && self.check.start() > Some(start);
+        if (self.check.epochs.is_none() || starts_late) && self.recovery_point > start {
+            self.check.report_wrong_epochs(w);
+            self.rebuild_epochs(w);
             return Ok(None);
         }
         // A segment that ends at the recovery point may have been sealed after the checkpoint, and a power loss may have
@@ -111,14 +115,42 @@ impl Recovery {
         Ok(None)
     }
 
+    /// Fails if the names of the files show that a segment is missing.
+    fn check_listing(&self, env: &mut Env<'_>) -> Result<(), Failure> {
+        let (start, segments, orphans) =
+            (self.hint.log_start, &self.plan.segments, &self.plan.orphans);
+        let lacks_first =
+            (segments.is_empty() && self.flushed > start) || self.lost_first_segment().is_some();
+        let first = orphans.iter().rfind(|base| **base <= start);
+        let later = orphans.iter().find(|base| {
+            self.hint.shared_name && **base > start && !self.planted.has(Planted::B155)
+        });
+        if let Some(base) = if lacks_first {
+            first.or(Some(&start))
+        } else {
+            later
+        } {
+            return Err(Failure::Offline(
+                env.path(*base, FileKind::Log),
+                None,
+                OfflineReason::Missing,
+            ));
+        }
+        for base in orphans {
+            for kind in [FileKind::OffsetIndex, FileKind::TimeIndex] {
+                let path = env.path(*base, kind);
+                env.submit(FileOp::Remove { path }, Pending::Ignored);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the log start offset if the first segment begins above it.
     ///
     /// A real deletion shows in the log start checkpoint, and in the epoch checkpoint if an operator has removed the former.
     /// Only the log of a partition that the broker found at startup is opened with its checkpointed start.
     pub(super) fn lost_first_segment(&self) -> Option<Offset> {
-        let text = self.reads.epochs.as_ref();
-        let first_epoch = text.and_then(|text| parse_epochs(text).ok()?.first().copied());
-        let (start, epoch_start) = (self.hint.log_start, first_epoch.map_or(0, |it| it.1));
+        let (start, epoch_start) = (self.hint.log_start, self.check.start().unwrap_or(0));
         let is_start_known = self.hint.shared_name && (start > 0 || epoch_start == 0);
         let is_ignored = self.planted.has(Planted::B155) && self.flushed > 0;
         let is_lost = self.plan.segments.first()?.base > start.max(epoch_start);
@@ -147,7 +179,7 @@ impl Recovery {
                 size,
                 written: size,
                 found_max: None,
-                verified: Verified::NONE,
+
                 indexes: indexes_of(found),
                 ..Segment::new(found.base, w.env.now.wall)
             });

@@ -10,25 +10,28 @@
 //! | `Load` | the topic id and the epoch and cleaner checkpoints are read | `Metadata` or `Segments`; ends if the topic differs |
 //! | `Metadata` | `partition.metadata` is written, unless it is known to be durable | `Segments` |
 //! | `Segments` | the listed segments are adopted | `Indexes`, or done if there are none |
-//! | `Indexes` | the indexes of the segment with the recovery point are read | `Shorten` or `Scan`, or done if it is cleanly empty |
+//! | `Indexes` | the indexes of the segment with the recovery point are read | `Shorten` or `Scan`, or `Boundaries` if it is cleanly empty |
 //! | `Shorten`, `ShortenSync` | before indexes are rebuilt, the offset index is truncated and fsynced | `Scan` |
 //! | `Scan` | the batches from the recovery point on are verified | `Truncate`, or `Shorten` for a wrong index or a rescan |
-//! | `Truncate` | a torn tail is truncated | `Sync` |
+//! | `Truncate` | a torn tail is truncated | `Boundaries` |
+//! | `Boundaries` | the ends of the skipped segments and epochs are verified | `Sync`, or `Indexes` to rebuild the epochs |
 //! | `Sync` | the recovered batches are fsynced | done |
 //!
 //! A step ends once all its operations have completed, so a crash leaves a directory that the next recovery understands.
 //! Corruption below the checkpointed flushed offset is never truncated: the log goes offline with the file and position.
 //! A truncation runs the same machine from `Indexes` on, with an offset to stop at.
 
+mod cross_check;
 mod identity;
 mod load;
 mod plan;
 mod scan;
+mod stored_index;
 mod swap;
 
 use bytes::Bytes;
 
-use self::{plan::Plan, scan::Scan, swap::InterruptedSwap};
+use self::{cross_check::CrossCheck, plan::Plan, scan::Scan, swap::InterruptedSwap};
 use super::{
     LogEvent, OpenHint,
     append::Writer,
@@ -66,8 +69,7 @@ pub(super) struct Recovery {
     swap: Option<InterruptedSwap>,
     /// The `partition.metadata` that was read, still open.
     metadata_file: Option<FileId>,
-    /// The leader epoch checkpoint. Batches below the recovery point must agree with it.
-    checkpointed_epochs: Option<EpochCache>,
+    check: CrossCheck,
     /// Records below this offset are durable, with their index entries and epochs.
     recovery_point: Offset,
     /// Records below this offset are durable. At least the recovery point.
@@ -126,6 +128,7 @@ enum Step {
     ShortenSync,
     Scan,
     Truncate,
+    Boundaries,
     Sync,
 }
 
@@ -153,6 +156,8 @@ pub(super) enum Progress {
     Waiting,
     /// The directory is this topic's. Load the side files from this listing and cleaner checkpoint, then run again.
     Identified(Vec<DirEntry>, Option<Bytes>),
+    /// Verify the batches at these offsets, and call [`Recovery::on_boundary_read`] for each.
+    Verify(Vec<Offset>),
     /// The directory is another topic's, and was left untouched.
     Foreign {
         is_empty: bool,
@@ -205,7 +210,7 @@ impl Recovery {
             planted,
             topic_id,
             stop_at: Some(offset),
-            checkpointed_epochs: Some(EpochCache::clone(w.epochs)),
+            check: CrossCheck::of(Some(EpochCache::clone(w.epochs)), true),
             recovery_point: flushed,
             flushed,
             end: flushed,
@@ -330,11 +335,12 @@ impl Recovery {
             Step::Load => return self.identify(w),
             Step::Metadata => return Ok(Some(self.identified())),
             Step::Segments => return self.load_segments(w),
-            Step::Indexes => return Ok(self.on_indexes_read(w)),
+            Step::Indexes => self.on_indexes_read(w),
             Step::Shorten => self.sync_offset_index(w),
             Step::ShortenSync => self.on_shortened(w),
             Step::Scan => self.on_chunk_read(w)?,
-            Step::Truncate => return Ok(self.sync_recovered(w)),
+            Step::Truncate => self.start_boundary_reads(w),
+            Step::Boundaries => return Ok(self.read_boundaries(w)),
             Step::Sync => {
                 w.durability
                     .on_recovery_synced(&mut w.env, self.dir_changes);
@@ -374,14 +380,14 @@ impl Recovery {
                 w.durability.on_parent_changed();
             }
         }
+        let is_current_format = self.check.has_checksum || !w.env.integrity.writes_checksums;
+        let checkpointed = self.check.epochs.as_ref().filter(|_| is_current_format);
         w.epochs
-            .finish_recovery(&mut w.env, start..end, self.checkpointed_epochs.as_ref());
+            .finish_recovery(&mut w.env, start..end, checkpointed);
         if let Some(last) = w.segments.len().checked_sub(1) {
             for at in self.first..last {
                 w.segments.at_mut(at).seal(&mut w.env);
             }
-            let active = w.segments.at_mut(last);
-            active.verified.append_from(active.size);
         }
         if self.stop_at.is_some() {
             return w.env.events.push(LogEvent::Truncated { end });

@@ -32,6 +32,8 @@ pub(super) struct Plan {
     pub(super) remove_first: Vec<String>,
     /// Files of completed deletions, to remove once the directory is fsynced.
     pub(super) remove_last: Vec<String>,
+    /// The base offsets of the segments of which both indexes are left, but no `.log` file.
+    pub(super) orphans: Vec<Offset>,
     /// Length of `partition.metadata`.
     pub(super) metadata: Option<u64>,
     /// Length of `leader-epoch-checkpoint`.
@@ -91,6 +93,9 @@ pub(super) fn plan(entries: &[DirEntry], log_start: Offset, mut is_compacted: bo
     let holds_start = live().rfind(|base| *base <= log_start);
     for (base, files) in found {
         let is_gone = Some(&base) <= deleted.last() && (!is_compacted || Some(base) < holds_start);
+        if files.log.is_none() && files.offset_index.and(files.time_index).is_some() && !is_gone {
+            plan.orphans.push(base);
+        }
         match files.log {
             Some(log) if !is_gone => plan.segments.push(FoundSegment {
                 base,

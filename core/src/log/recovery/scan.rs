@@ -4,7 +4,7 @@ use std::mem::take;
 
 use bytes::Bytes;
 
-use super::{Progress, Recovery, Slot, Step};
+use super::{Recovery, Slot, Step, stored_index::StoredIndex};
 use crate::{
     event::{Event, OfflineReason},
     ids::Offset,
@@ -13,7 +13,7 @@ use crate::{
         continuity::may_follow,
         memory_index::MemoryIndex,
         offset_index,
-        scan::{BatchMetadata, BatchOrder, HEADER_BYTES, Parsed, is_crc_valid, parse_batch},
+        scan::{BatchMetadata, BatchOrder, HEADER_BYTES, Parsed, is_crc_valid},
         segment::{FileKind, Indexes, index_batch},
         side_files::Failure,
         time_index,
@@ -32,11 +32,20 @@ pub(super) struct Scan {
     chain: BatchOrder,
     /// The position came from an index, which may be corrupt.
     from_index: bool,
-    has_batches: bool,
+    /// The base offset of the first valid batch.
+    first_offset: Option<Offset>,
+    /// What the stored indexes claim about the first batches of the scan.
+    stored: Option<StoredIndex>,
     /// The shutdown was clean, so the indexes are complete and the last batches are read only to confirm the log end.
     only_verifies_end: bool,
     /// The scan has moved on from an earlier segment, and waits to keep its batch order.
     is_between_segments: bool,
+}
+
+impl Scan {
+    pub(super) const fn first_offset(&self) -> Option<Offset> {
+        self.first_offset
+    }
 }
 
 impl Default for Scan {
@@ -46,7 +55,8 @@ impl Default for Scan {
             requested: 0,
             chain: BatchOrder::at(0, false),
             from_index: false,
-            has_batches: false,
+            first_offset: None,
+            stored: None,
             only_verifies_end: false,
             is_between_segments: false,
         }
@@ -58,6 +68,10 @@ enum ChunkEnd {
     More(u32),
     EndOfFile,
     Corrupt,
+    /// A valid batch contradicts the stored indexes.
+    WrongIndex,
+    /// A valid batch contradicts the leader epoch checkpoint.
+    WrongEpoch,
     /// The truncation offset is reached.
     Stop,
 }
@@ -105,17 +119,16 @@ impl Recovery {
     }
 
     /// Decides from the indexes where the scan starts, if one is needed.
-    pub(super) fn on_indexes_read(&mut self, w: &mut Writer<'_>) -> Option<Progress> {
+    pub(super) fn on_indexes_read(&mut self, w: &mut Writer<'_>) {
         let segment = w.segments.at_mut(self.at);
         let (base, is_empty, point) = (segment.base, segment.size == 0, self.recovery_point);
         let first = BatchMetadata::read(&take(&mut self.reads.first_header));
         segment.first_timestamp = first.map(|facts| facts.max_timestamp);
         let before = self.stop_at.unwrap_or(point);
         if let Some(index) = segment.memory_mut() {
-            // Only a truncation finds an index in memory, and can trust it.
-            let last_entry = index.truncate_to(before);
-            self.start_scan(w, last_entry);
-            return None;
+            // Only a truncation finds an index in memory.
+            index.truncate_to(before);
+            return self.scan_from_index(w);
         }
         let was_broken = matches!(segment.indexes, Indexes::Broken) && !is_empty;
         let is_unread = self.reads.lacks_entries_of(&segment.indexes);
@@ -140,12 +153,11 @@ impl Recovery {
             segment.indexes = Indexes::Memory(Box::new(index));
             self.end = point;
             if is_empty {
-                return Some(self.done());
+                return self.start_boundary_reads(w);
             }
             // An older copy of the directory looks as clean. As leader it would make followers truncate what it lacks.
             self.scan.only_verifies_end = true;
-            self.scan_from_index(w);
-            return None;
+            return self.scan_from_index(w);
         }
         offsets.retain(|entry| entry.offset(base) < before);
         if !times_valid {
@@ -162,7 +174,6 @@ impl Recovery {
         } else {
             self.rebuild_indexes(w);
         }
-        None
     }
 
     /// Rebuilds the indexes after their entries in memory.
@@ -209,8 +220,9 @@ impl Recovery {
     fn scan_from_index(&mut self, w: &mut Writer<'_>) {
         let segment = &w.segments[self.at];
         let index = segment.memory().expect("the scan has an index");
-        let last = index.offsets().last();
-        let entry = last.map(|entry| (entry.position, entry.offset(segment.base)));
+        let covered = self.scan.only_verifies_end.then_some(self.recovery_point);
+        let (stored, entry) = StoredIndex::new(index, segment.base, covered);
+        self.scan.stored = Some(stored);
         self.start_scan(w, entry);
     }
 
@@ -273,13 +285,14 @@ impl Recovery {
         match end {
             ChunkEnd::More(bytes_min) => self.read_chunk(w, bytes_min.max(CHUNK_BYTES)),
             ChunkEnd::EndOfFile => self.next_segment(w)?,
-            ChunkEnd::Corrupt if self.scan.from_index => {
-                // The index may be the corrupt part, so the segment is read from its start.
-                let segment = w.segments.at_mut(self.at);
-                segment.indexes = Indexes::Memory(Box::new(MemoryIndex::new(segment.base)));
-                self.rebuild_indexes(w);
+            // The index may be the corrupt part.
+            ChunkEnd::Corrupt if self.scan.from_index => self.rescan_segment(w),
+            ChunkEnd::WrongIndex => self.rescan_segment(w),
+            ChunkEnd::WrongEpoch if self.check.may_rebuild_epochs(w) => {
+                self.check.report_wrong_epochs(w);
+                self.rebuild_epochs(w);
             }
-            ChunkEnd::Corrupt => self.end_scan(w, OfflineReason::CORRUPT)?,
+            ChunkEnd::Corrupt | ChunkEnd::WrongEpoch => self.end_scan(w, OfflineReason::CORRUPT)?,
             ChunkEnd::Stop => {
                 self.recovery_point = self.recovery_point.min(self.end);
                 self.flushed = self.flushed.min(self.end);
@@ -287,6 +300,12 @@ impl Recovery {
             }
         }
         Ok(())
+    }
+
+    fn rescan_segment(&mut self, w: &mut Writer<'_>) {
+        let segment = w.segments.at_mut(self.at);
+        segment.indexes = Indexes::Memory(Box::new(MemoryIndex::new(segment.base)));
+        self.rebuild_indexes(w);
     }
 
     /// Rewrites the valid batches above the flushed offset in place. A failed fsync before the restart may have left their pages
@@ -313,17 +332,32 @@ impl Recovery {
             if left == 0 {
                 return ChunkEnd::EndOfFile;
             }
-            let facts = match parse_batch(chunk, u64::from(left)) {
+            let facts = match self.scan.chain.parse(chunk, u64::from(left)) {
                 Parsed::Batch(facts) => facts,
                 Parsed::Incomplete { need } if !is_short => return ChunkEnd::More(need),
                 Parsed::Incomplete { .. } | Parsed::Invalid => return ChunkEnd::Corrupt,
             };
             let (batch, rest) = chunk.split_at(facts.size as usize);
-            if !self.scan.chain.accept(&facts)
+            if self
+                .scan
+                .chain
+                .gap_before(&facts)
+                .is_some_and(|gap| self.is_shifted(w, gap, &facts, rest))
+                || !self.scan.chain.accept(&facts)
                 || !is_crc_valid(batch)
-                || !self.is_epoch_valid(&facts, w.segments.start())
+                || self.is_future(facts.epoch)
             {
                 return ChunkEnd::Corrupt;
+            }
+            if !self.agrees_with_epochs(&facts, w.segments.start()) {
+                return ChunkEnd::WrongEpoch;
+            }
+            if self
+                .scan
+                .stored
+                .is_some_and(|it| !it.agrees_with(&facts, self.scan.position))
+            {
+                return ChunkEnd::WrongIndex;
             }
             if self.stop_at.is_some_and(|stop| facts.next() > stop) {
                 return ChunkEnd::Stop;
@@ -336,30 +370,17 @@ impl Recovery {
         }
     }
 
-    /// Checks a batch's leader epoch, which its CRC does not cover.
-    fn is_epoch_valid(&self, facts: &BatchMetadata, log_start: Offset) -> bool {
-        let checkpoint = self.checkpointed_epochs.as_ref();
-        // An epoch above all known ones would make the log reject every later append.
-        let latest = self.leader_epoch.max(checkpoint.and_then(|it| it.latest()));
-        let is_future =
-            self.stop_at.is_none() && self.leader_epoch.is_some() && Some(facts.epoch) > latest;
-        // The checkpoint does not cover a batch that straddles the log start.
-        let expected = checkpoint
-            .filter(|_| (log_start..self.recovery_point).contains(&facts.base))
-            .and_then(|it| it.epoch_for(facts.base));
-        !is_future && expected.is_none_or(|epoch| epoch == facts.epoch)
-    }
-
     fn accept_batch(&mut self, w: &mut Writer<'_>, facts: &BatchMetadata) {
         let (segment, scan) = (w.segments.at_mut(self.at), &mut self.scan);
         if scan.position == 0 {
             segment.first_timestamp = Some(facts.max_timestamp);
         }
-        if !scan.only_verifies_end || facts.next() > self.recovery_point {
+        if scan.stored.is_none_or(|it| it.lacks(facts)) {
             let index = segment.memory_mut().expect("the scan has an index");
             index_batch(index, facts, scan.position, w.env.config);
         }
-        if !std::mem::replace(&mut scan.has_batches, true) {
+        if scan.first_offset.is_none() {
+            scan.first_offset = Some(facts.base);
             w.epochs.start_recovery(facts.base);
         }
         // An offset gap belongs to the epoch of the batch after it.
@@ -369,9 +390,7 @@ impl Recovery {
             self.end
         };
         w.epochs.on_recovered_batch(facts.epoch, epoch_start);
-        if self.stop_at.is_none() && !scan.only_verifies_end {
-            w.reader.index_batch(facts, segment.base, scan.position);
-        }
+
         scan.from_index = false;
         scan.position += facts.size;
         self.end = facts.next();
@@ -389,6 +408,7 @@ impl Recovery {
         };
         (self.at, self.scan.position, self.end) = (self.at + 1, 0, base);
         self.scan.chain.skip_to(base);
+        self.scan.stored = None;
         self.open_segment(w);
         w.segments.at_mut(self.at).indexes = Indexes::Memory(Box::new(MemoryIndex::new(base)));
         self.scan.is_between_segments = true;
@@ -404,17 +424,17 @@ impl Recovery {
     fn end_scan(&mut self, w: &mut Writer<'_>, reason: OfflineReason) -> Result<(), Failure> {
         let (position, len) = (self.scan.position, u64::from(self.scan.position));
         let path = w.segments[self.at].path(w.env.dir, FileKind::Log);
-        if self.end < self.flushed && !self.planted.has(Planted::B47) {
+        if self.end.max(w.segments.start()) < self.flushed && !self.planted.has(Planted::B47) {
             return Err(Failure::Offline(path, Some(len), reason));
         }
         self.step = Step::Truncate;
         let later = w.segments.split_off(self.at + 1);
         let segment = w.segments.at_mut(self.at);
         let mut lost = u64::from(segment.size - position);
-        self.is_truncated = lost > 0 || !later.is_empty();
+        self.is_truncated |= lost > 0 || !later.is_empty();
         if lost > 0 {
             (segment.size, segment.written) = (position, position);
-            segment.verified.truncate(position);
+
             segment.log.bump();
             if let Some(file) = segment.log.id {
                 self.submit(

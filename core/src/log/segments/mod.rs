@@ -202,7 +202,7 @@ impl Segments {
             .expect("a removed segment's writes are abandoned");
         segment.size = write.position;
         segment.written = segment.written.min(write.position);
-        segment.verified.truncate(write.position);
+
         segment.first_timestamp = write.first_timestamp;
         let (offsets, times) = segment
             .memory_mut()

@@ -44,7 +44,7 @@ fn appended_batches_are_read_without_a_read_operation() {
 }
 
 #[test]
-fn batches_appended_since_opening_are_read_as_file_ranges() {
+fn recent_batches_of_the_active_segment_are_read_as_file_ranges() {
     let config = crate::log::LogConfig {
         segment_bytes: 40_000,
         index_interval_bytes: 300,
@@ -76,7 +76,8 @@ fn batches_appended_since_opening_are_read_as_file_ranges() {
         let slice = host.read(request).unwrap();
         assert!(slice.next_offset > offset, "no progress at {offset}");
         assert_eq!(slice.base_offset, offset);
-        copied += usize::from(matches!(slice.parts[..], [Part::Bytes(_)]));
+        let is_recent = offset >= host.log.probe().segments.last().unwrap().0;
+        copied += usize::from(is_recent && matches!(slice.parts[..], [Part::Bytes(_)]));
         all.extend(host.bytes(&slice));
         offset = slice.next_offset;
     }
@@ -262,8 +263,17 @@ fn reads_from_the_tail_are_ranges_of_the_file() {
 
 #[test]
 fn truncatable_records_are_never_read_as_a_file_range() {
-    for is_cached in [false, true] {
-        let mut host = Host::new(small_config(), fresh());
+    for (is_cached, segment_bytes) in [false, true]
+        .into_iter()
+        .flat_map(|it| [(it, small_config().segment_bytes), (it, 1 << 20)])
+    {
+        let mut host = Host::new(
+            crate::log::LogConfig {
+                segment_bytes,
+                ..small_config()
+            },
+            fresh(),
+        );
         host.open();
         host.run();
         host.log.keep_unsettled(is_cached);
@@ -294,7 +304,12 @@ fn truncatable_records_are_never_read_as_a_file_range() {
                 assert_eq!(bytes[..len], ranged[..len], "{settled} {offset}");
             }
         }
-        assert_eq!(host.reads == 0, is_cached, "the tail cache avoids reads");
+        // Rolled segments are verified at every read.
+        assert_eq!(
+            host.reads == 0,
+            is_cached && segment_bytes == 1 << 20,
+            "the tail cache avoids reads"
+        );
     }
 }
 

@@ -549,7 +549,7 @@ fn follower_distinguishes_gaps_from_lost_writes_and_truncates_into_them() {
     for offset in 0..leader.log.end() {
         let mut follower = Host::opened(disk.clone(), config.clone(), after_crash(0, 0));
         assert_eq!((follower.log.start(), follower.log.end()), (0, hint.synced));
-        let lower_bound = follower.log.end_after_truncation(offset);
+        let lower_bound = follower.log.end_after_truncation(offset, false);
         follower.with(|log, cx| log.truncate_to(cx, offset));
         follower.run();
         assert!((lower_bound..=offset).contains(&follower.log.end()));

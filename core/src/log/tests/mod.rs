@@ -4,6 +4,7 @@ mod basics;
 mod compaction;
 mod corruption;
 mod crash;
+mod cross_checks;
 pub(crate) mod disk;
 mod faults;
 mod host;

@@ -272,7 +272,7 @@ fn bytes_read_by_a_clean_start_do_not_grow_with_the_log() {
 }
 
 #[test]
-fn verified_batches_are_not_read_again() {
+fn old_batches_are_verified_at_every_read() {
     let mut reader = Reader::open(SIZES[0]);
     let is_ranged = |slice: &FetchSlice| matches!(slice.parts[..], [Part::File(_)]);
     let mut verified = |offset| {
@@ -291,16 +291,7 @@ fn verified_batches_are_not_read_again() {
     while offset < 200 {
         offset = verified(offset).next_offset;
     }
-    // A verified range at a known position needs only the next batch header.
-    let again = reader.fetch(first.next_offset);
-    assert!(is_ranged(&again));
+    let again = verified(first.next_offset);
     assert_eq!(again.next_offset, first.next_offset + 8);
-    let before = reader.cost();
-    let next = reader.fetch(again.next_offset);
-    assert!(is_ranged(&next));
-    assert!(
-        reader.cost().bytes - before.bytes < 5000,
-        "{:?}",
-        reader.cost()
-    );
+    verified(again.next_offset);
 }

@@ -57,6 +57,8 @@ pub struct JournalReplay {
     /// The files that were opened, each with its length if it exists.
     files: BTreeMap<FilePath, (FileId, Option<u64>)>,
     contents: Contents,
+    /// The new name of a corrupt journal, whose unreadable records may be the last copy.
+    set_aside: Option<FilePath>,
     /// The readable topic ids, by partition directory.
     topic_ids: BTreeMap<FilePath, Uuid>,
     written: Vec<FileId>,
@@ -73,6 +75,7 @@ impl JournalReplay {
             pending: BTreeMap::new(),
             files: BTreeMap::new(),
             contents: Contents::default(),
+            set_aside: None,
             topic_ids: BTreeMap::new(),
             written: Vec::new(),
             bytes: 0,
@@ -99,6 +102,8 @@ impl JournalReplay {
             Ok(OpResult::Opened { len }) => self.on_opened(storage, path, len),
             Ok(OpResult::Data(bytes)) if self.step == Step::Read => {
                 self.contents = format::parse(&bytes);
+                let name = || format!("{JOURNAL}.{:08x}.corrupt", crc32c::crc32c(&bytes));
+                self.set_aside = self.contents.is_corrupt.then(|| self.root.join(&name()));
             }
             Ok(OpResult::Data(bytes)) => {
                 let id = partition_metadata::parse(&bytes);
@@ -162,11 +167,22 @@ impl JournalReplay {
             }
             Step::SyncSegments => {
                 let data = WriteData::from_body(Header::EMPTY.encode());
-                self.submit(storage, path, FileOp::Write { file, at: 0, data });
+                let op = match self.set_aside.clone() {
+                    Some(to) => FileOp::Rename {
+                        from: path.clone(),
+                        to,
+                    },
+                    None => FileOp::Write { file, at: 0, data },
+                };
+                self.submit(storage, path, op);
                 Step::Retire
             }
             Step::Retire => {
-                self.submit(storage, path, sync(&[file]));
+                let (files, dirs) = (
+                    vec![sync_target(file)],
+                    self.set_aside.iter().map(FilePath::parent).collect(),
+                );
+                self.submit(storage, path, FileOp::Sync { files, dirs });
                 Step::SyncJournal
             }
             Step::SyncJournal => return Ok(true),
@@ -197,7 +213,10 @@ impl JournalReplay {
             // A segment that has lost fsynced bytes stays short, so that recovery notices. The hole of a corrupt record lies above
             // the recovery point, where recovery finds it too, and the batches after it can still be salvaged.
             let leaves_hole = entry.position > *len && !self.contents.is_corrupt;
-            if leaves_hole || topic_id.is_some_and(|id| *id != entry.topic_id) {
+            if leaves_hole
+                || topic_id
+                    .is_some_and(|id| !partition_metadata::is_same_topic(*id, entry.topic_id))
+            {
                 continue;
             }
             let (file, at, size) = (*file, entry.position, entry.batches.len() as u64);

@@ -6,8 +6,9 @@ use bytes::Bytes;
 
 use super::{Env, LogManager, metadata_log};
 use crate::{
+    controller::features::Capability,
     ids::{Offset, TopicPartition},
-    log::checkpoint,
+    log::{Log, checkpoint},
     logdir::CheckpointKind,
     replica_manager::{PartitionChange, ReplicaEvent},
     replication::{Partition, PartitionState, Partitions, SlotId},
@@ -107,7 +108,7 @@ impl LogManager {
         self.stale_names.writing(kind);
         self.log_starts.begin();
         self.new_starts.begin();
-        let content = self.log_start_checkpoint(partitions);
+        let content = self.log_start_checkpoint(env, partitions);
         self.checkpoints
             .write(env.io.storage, CheckpointKind::LogStart, content);
     }
@@ -217,7 +218,7 @@ impl LogManager {
         env: &mut Env<'_>,
         partitions: &Partitions,
     ) {
-        if self.watermarks_moved {
+        if self.new_watermarks.is_outdated {
             self.write_high_watermarks(env, partitions);
         }
     }
@@ -243,10 +244,10 @@ impl LogManager {
         if self.checkpoints.is_writing(kind) {
             return;
         }
-        self.watermarks_moved = false;
+
         self.stale_names.writing(kind);
         self.new_watermarks.begin();
-        let content = Self::high_watermark_checkpoint(partitions);
+        let content = Self::high_watermark_checkpoint(env, partitions);
         self.checkpoints.write(env.io.storage, kind, content);
     }
 
@@ -256,22 +257,30 @@ impl LogManager {
         if metadata > 0 {
             entries.insert(metadata_log(), metadata);
         }
-        Bytes::from(checkpoint::encode_offsets(&entries))
+        encode(env, &entries)
     }
 
-    pub(super) fn high_watermark_checkpoint(partitions: &Partitions) -> Bytes {
+    pub(super) fn high_watermark_checkpoint(env: &Env<'_>, partitions: &Partitions) -> Bytes {
         let entries = Self::offsets(partitions, |_, partition| partition.high_watermark_mark());
-        Bytes::from(checkpoint::encode_offsets(&entries))
+        encode(env, &entries)
     }
 
-    pub(super) fn log_start_checkpoint(&self, partitions: &Partitions) -> Bytes {
+    pub(super) fn log_start_checkpoint(&self, env: &Env<'_>, partitions: &Partitions) -> Bytes {
         let entries = Self::offsets(partitions, |slot, partition| {
             let start = partition.log_start_mark();
             self.log_starts
                 .moved(slot)
                 .map_or(start, |moved| moved.max(start))
         });
-        Bytes::from(checkpoint::encode_offsets(&entries))
+        // A checksum must not vouch for an entry that was only copied from a file without one.
+        let is_unverified = |log: &Log| log.integrity.is_start_unverified && log.start() > 0;
+        if partitions
+            .iter()
+            .any(|(_, it)| it.state() != PartitionState::Deleted && is_unverified(it.log()))
+        {
+            return checkpoint::encode_offsets(&entries).into();
+        }
+        encode(env, &entries)
     }
 
     /// Gathers an offset of every partition; 0 says nothing and is left out.
@@ -285,5 +294,17 @@ impl LogManager {
             .map(|(slot, partition)| (partition.name().clone(), offset(slot, partition)))
             .filter(|(_, offset)| *offset > 0)
             .collect()
+    }
+}
+
+fn encode(env: &Env<'_>, entries: &BTreeMap<TopicPartition, Offset>) -> Bytes {
+    let text = checkpoint::encode_offsets(entries);
+    if env
+        .cluster
+        .is_some_and(|it| it.image().supports(Capability::Checksums))
+    {
+        checkpoint::with_checksum(&text).into()
+    } else {
+        text.into()
     }
 }

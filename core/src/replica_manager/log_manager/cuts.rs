@@ -118,6 +118,8 @@ impl PendingCuts {
 /// high watermark for that.
 #[derive(Debug, Default)]
 pub(super) struct AwaitedCheckpoint {
+    /// An entry has changed since the last write, although no log waits for that.
+    pub(super) is_outdated: bool,
     wanted: BTreeSet<SlotId>,
     writing: BTreeSet<SlotId>,
     retry_at: Option<Instant>,
@@ -148,7 +150,7 @@ impl AwaitedCheckpoint {
 
     /// Notes that the checkpoint is being replaced by what the partitions say at this moment.
     pub(super) fn begin(&mut self) {
-        self.retry_at = None;
+        (self.retry_at, self.is_outdated) = (None, false);
         self.writing.append(&mut self.wanted);
     }
 

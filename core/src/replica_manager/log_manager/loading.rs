@@ -1,15 +1,14 @@
 //! Startup: the directory's identity, and the checkpointed state that each log opens with.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::{Env, Housekeeping, LogManager, metadata_log};
 use crate::{
+    event::Event,
     ids::{Offset, TopicPartition, Uuid},
     log::{OpenHint, checkpoint},
     logdir::{
-        CheckpointKind, Found, MarkerRemoval,
+        CheckpointKind, Found, IdentityBackup, MarkerRemoval,
         files::{self, MetaProperties},
     },
     replica_manager::Provenance,
@@ -26,37 +25,63 @@ pub(super) struct Checkpointed {
 }
 
 impl LogManager {
-    /// Parses the files read at startup. The error is a message for the operator.
-    pub(crate) fn load(&mut self, mut found: Found) -> Result<(), String> {
-        let parse = |bytes: Option<Bytes>| match bytes {
-            Some(bytes) => checkpoint::parse_offsets(&bytes),
-            None => Ok(BTreeMap::new()),
+    /// Parses the files read at startup. A corrupt checkpoint is reported and ignored.
+    pub(crate) fn load(&mut self, mut found: Found) -> Vec<Event> {
+        let mut events = Vec::new();
+        let mut parse = |bytes: &mut Option<Bytes>, name: &str, remedy: &str| {
+            let offsets = checkpoint::parse_offsets(bytes.as_ref()?).ok();
+            if offsets.is_none() {
+                *bytes = None;
+                events.push(Event::FileCorrupt {
+                    file: self.root.join(name),
+                    remedy: remedy.to_owned(),
+                });
+            }
+            offsets
         };
-        let recovery_points = parse(found.recovery_points.take());
-        let log_starts = parse(found.log_starts.take());
-        let (Ok(recovery_points), Ok(log_starts)) = (recovery_points, log_starts) else {
-            // Without them, corruption cannot be told from a torn tail.
-            return Err(
-                "a checkpoint file is corrupt: restore recovery-point-offset-checkpoint and log-start-offset-checkpoint, or \
-                 remove them and .kafka_cleanshutdown to recover every log in full (deleted records may reappear)"
-                    .to_owned(),
-            );
-        };
-        for (name, offset) in recovery_points {
+        let recovery_points = parse(
+            &mut found.recovery_points,
+            files::RECOVERY_POINT,
+            "every log is recovered in full",
+        );
+        let log_starts = parse(
+            &mut found.log_starts,
+            files::LOG_START,
+            "each log takes its start from its own files",
+        );
+        let high_watermarks = parse(
+            &mut found.high_watermarks,
+            files::HIGH_WATERMARK,
+            "the leaders compute them again",
+        );
+        // The marker claims that each log ends at its recovery point.
+        found.clean.take_if(|_| recovery_points.is_none());
+        for (name, offset) in recovery_points.unwrap_or_default() {
             self.checkpointed.entry(name).or_default().recovery_point = offset;
         }
-        for (name, offset) in log_starts {
+        for (name, offset) in log_starts.unwrap_or_default() {
             self.checkpointed.entry(name).or_default().log_start = offset;
         }
-        // Safe to lose: a leader recomputes its high watermark from its followers' fetches.
-        for (name, offset) in parse(found.high_watermarks.take()).unwrap_or_default() {
+        for (name, offset) in high_watermarks.unwrap_or_default() {
             self.checkpointed.entry(name).or_default().high_watermark = offset;
         }
         if let Some(synced_marks) = found.synced_marks.take() {
             self.synced_marks.load(&synced_marks);
         }
         self.found = found;
-        Ok(())
+        events
+    }
+
+    /// Returns, during startup, whether a checksum covered the log start offsets.
+    pub(in crate::replica_manager) fn has_verified_starts(&self) -> bool {
+        self.found
+            .log_starts
+            .as_deref()
+            .is_some_and(checkpoint::has_checksum)
+    }
+
+    pub(crate) const fn identity_backup(&mut self) -> &mut IdentityBackup {
+        &mut self.identity_backup
     }
 
     /// Returns `meta.properties` during startup; `None` in a new directory.
@@ -73,6 +98,15 @@ impl LogManager {
     pub(crate) fn write_identity(&mut self, storage: &mut StorageQueue) {
         if let Some(meta) = &self.found.meta {
             self.checkpoints.write_identity(storage, meta.encode());
+        }
+    }
+
+    /// Writes the identity of a single voter that bootstraps a cluster, which starts at the highest feature level.
+    pub(crate) fn write_identity_and_backup(&mut self, storage: &mut StorageQueue) {
+        self.write_identity(storage);
+        if let Some(meta) = &self.found.meta {
+            self.identity_backup
+                .write_if_missing(storage, super::LOG_DIR, meta);
         }
     }
 

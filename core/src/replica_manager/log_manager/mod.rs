@@ -36,7 +36,7 @@ use self::{
 use super::{Env, ReplicaEvent};
 use crate::{
     ids::{Offset, TopicName, TopicPartition, Uuid},
-    logdir::{CheckpointKind, Checkpoints, Found, LogStarts, SyncedMarks},
+    logdir::{CheckpointKind, Checkpoints, Found, IdentityBackup, LogStarts, SyncedMarks},
     planted::Planted,
     replication::{Partitions, SlotId, TopicIdPartition},
     storage::{Completion, FilePath, Owner, StorageFault},
@@ -68,7 +68,7 @@ pub(crate) struct LogManager {
     cuts: PendingCuts,
     new_starts: AwaitedCheckpoint,
     new_watermarks: AwaitedCheckpoint,
-    watermarks_moved: bool,
+    identity_backup: IdentityBackup,
     stale_names: StaleNames,
     leftovers: Leftovers,
     unflushed_topics: UnflushedTopics,
@@ -92,7 +92,7 @@ impl LogManager {
             cuts: PendingCuts::default(),
             new_starts: AwaitedCheckpoint::default(),
             new_watermarks: AwaitedCheckpoint::default(),
-            watermarks_moved: false,
+            identity_backup: IdentityBackup::default(),
             stale_names: StaleNames::default(),
             leftovers: Leftovers::default(),
             unflushed_topics: UnflushedTopics::new(&root),
@@ -136,6 +136,13 @@ impl LogManager {
         } else if self.unflushed_topics.awaits(completion.id) {
             let file = &mut self.unflushed_topics;
             if let Err((path, fault)) = file.on_completion(env.io.storage, partitions, completion) {
+                self.fail_at(path, fault);
+            }
+        } else if self.identity_backup.awaits(completion.id) {
+            if let Err((path, fault)) = self
+                .identity_backup
+                .on_completion(env.io.storage, completion)
+            {
                 self.fail_at(path, fault);
             }
         } else if self.leftovers.awaits(completion.id) {
@@ -234,7 +241,7 @@ impl LogManager {
     }
 
     pub(super) const fn on_high_watermark_moved(&mut self) {
-        self.watermarks_moved = true;
+        self.new_watermarks.is_outdated = true;
     }
 
     /// Notifies the partition once the checkpoint holds its log start offset.

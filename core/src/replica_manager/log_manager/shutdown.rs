@@ -68,8 +68,8 @@ impl LogManager {
         }
         let contents = [
             Self::recovery_point_checkpoint(env, partitions),
-            self.log_start_checkpoint(partitions),
-            Self::high_watermark_checkpoint(partitions),
+            self.log_start_checkpoint(env, partitions),
+            Self::high_watermark_checkpoint(env, partitions),
         ];
         self.phase = Phase::Checkpointing {
             left: kinds.to_vec(),

@@ -21,8 +21,7 @@ impl Partition {
     pub(super) fn follow(&mut self, log: &LogContext<'_>, leader: NodeId, effects: &mut Effects) {
         let mut following = Following::new(leader, self.assignment.epoch);
         if log.planted.has(Planted::B13) && self.high_watermark < self.log.end() {
-            let to = self.high_watermark;
-            let cut = Cut { to, fully: false };
+            let cut = Cut::at_boundary(self.high_watermark);
             following.stage = Stage::Lowering(cut);
             let kept = cut.kept(&self.log);
             effects.duties.push(PartitionDuty::LowerRecoveryPoint(kept));
@@ -74,7 +73,7 @@ impl Partition {
                 if let Some(diverging) = answer.diverging {
                     self.on_diverging(log, diverging, answer.log_start, effects);
                 } else if self.ends_unverified_at(answer.log_start) {
-                    self.begin_cut(log, answer.log_start, true, effects);
+                    self.begin_cut(log, Cut::restart_at(answer.log_start), effects);
                 } else {
                     (self.matched_epoch, self.rejected_cut) = (self.assignment.epoch, None);
                     self.take_records(log, answer, effects);
@@ -113,11 +112,11 @@ impl Partition {
             (_, Err(_)) => self.pause_following(log),
             (_, Ok(offset)) if offset < 0 => self.pause_following(log),
             (LeaderOffset::End, Ok(leader_end)) if leader_end < end => {
-                self.begin_cut(log, leader_end, false, effects);
+                self.begin_cut(log, Cut::anywhere(leader_end), effects);
             }
             (LeaderOffset::End, Ok(_)) => self.set_stage(Stage::LeaderStart),
             (LeaderOffset::Start, Ok(leader_start)) if leader_start > end => {
-                self.begin_cut(log, leader_start, true, effects);
+                self.begin_cut(log, Cut::restart_at(leader_start), effects);
             }
             (LeaderOffset::Start, Ok(_)) => {
                 // The leader has our end by now.
@@ -169,31 +168,25 @@ impl Partition {
         leader_start: Offset,
         effects: &mut Effects,
     ) {
-        let Some(cut) = Following::on_diverging(&self.log, diverging, log.planted) else {
+        let Some(mut cut) = Following::on_diverging(&self.log, diverging, log.planted) else {
             return self.pause_following(log);
         };
         // The leader forgets the epochs below its log start, so uncommitted records that would stay there may have diverged too.
         let is_unverifiable = cut.to == leader_start
             && self.high_watermark < cut.to
             && !self.assignment.isr.contains(&self.assignment.local);
-        self.begin_cut(log, cut.to, cut.fully || is_unverifiable, effects);
+        (cut.fully, cut.may_split_batch) = (is_unverifiable, cut.to == leader_start);
+        self.begin_cut(log, cut, effects);
     }
 
-    fn begin_cut(
-        &mut self,
-        log: &mut LogContext<'_>,
-        to: Offset,
-        fully: bool,
-        effects: &mut Effects,
-    ) {
-        let cut = Cut { to, fully };
+    fn begin_cut(&mut self, log: &mut LogContext<'_>, cut: Cut, effects: &mut Effects) {
         if !self.hold_cut(log, cut, effects) {
             self.start_cut(log, cut, effects);
         }
     }
 
     pub(super) fn start_cut(&mut self, log: &mut LogContext<'_>, cut: Cut, effects: &mut Effects) {
-        let Cut { to, fully } = cut;
+        let Cut { to, fully, .. } = cut;
         effects.events.push(Event::LogDiverged {
             partition: self.name.clone(),
             epoch: self.assignment.epoch,
@@ -322,11 +315,15 @@ impl Partition {
                 latest: self.log.latest_epoch(),
                 leader_epoch: self.assignment.epoch,
                 // The topic may have been compacted under an earlier policy, but never above the high watermark.
-                compact: self.log.may_have_gaps() || self.log.end() < answer.high_watermark,
+                gaps_below: if self.log.may_have_gaps() {
+                    Offset::MAX
+                } else {
+                    answer.high_watermark
+                },
             };
             let payload = payload::check(&answer.records, &expected);
             if let Some(fault) = payload.fault {
-                self.refuse_payload(log, fault, effects);
+                return self.refuse_payload(log, fault, effects);
             }
             if payload.has_gaps && !self.log.allow_gaps(log) {
                 return self.pause_following(log);
@@ -337,7 +334,7 @@ impl Partition {
                 if let Role::Following(following) = &mut self.role {
                     following.restart = payload.batches;
                 }
-                return self.begin_cut(log, base, true, effects);
+                return self.begin_cut(log, Cut::restart_at(base), effects);
             }
             for batch in payload.batches {
                 match self.log.append_as_is(log, batch) {

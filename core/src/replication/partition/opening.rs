@@ -1,14 +1,18 @@
 //! A partition's way from closed to open.
 
-use super::{Partition, PartitionState};
+use super::{Partition, PartitionDuty, PartitionState};
 use crate::{
     ids::Uuid,
-    log::LogContext,
+    log::{Integrity, LogContext, Replicas},
     planted::Planted,
     replication::{Effects, ForeignFolder, TopicIdPartition},
 };
 
 impl Partition {
+    pub(crate) const fn integrity(&mut self) -> &mut Integrity {
+        &mut self.log.integrity
+    }
+
     /// Starts to open the log, if nobody did.
     pub fn open(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.request_open() {
@@ -40,6 +44,7 @@ impl Partition {
     ) -> bool {
         let is_opening = self.state == PartitionState::Opening;
         if is_opening {
+            self.log.integrity.replicas = Some(Replicas::of(self.assignment.replicas.len()));
             self.log.open_in_epoch(log, self.assignment.epoch);
             self.settle(log, effects);
         }
@@ -61,6 +66,13 @@ impl Partition {
             .min(self.log.written_end())
             .max(self.log.start());
         self.log.settle_below(self.high_watermark);
+        let integrity = &mut self.log.integrity;
+        if std::mem::take(&mut integrity.is_start_unverified)
+            && integrity.writes_checksums
+            && self.log.start() > 0
+        {
+            effects.duties.push(PartitionDuty::KeepLogStart);
+        }
         self.lower_watermark(effects);
         self.take_role(log, effects);
     }

@@ -90,8 +90,7 @@ impl Partition {
         let is_compacted = self.log.config().compact || first_dirty > start;
         if is_compacted && from > start && !cut.fully && (is_committed || from < first_dirty) {
             // Compaction may have removed older values in favour of the truncated records, so fetch everything again.
-            let fully = true;
-            self.begin_copy(log, Cut { to: start, fully }, start);
+            self.begin_copy(log, Cut::restart_at(start), start);
         } else if is_committed || predates_recovery {
             self.begin_copy(log, cut, from);
         }

@@ -1,4 +1,4 @@
-//! The log lines of compaction, the scrub and the journal.
+//! The log lines of compaction, the scrub, the journal and corrupt files.
 
 use seedlog_core::event::Event;
 
@@ -52,6 +52,9 @@ pub(super) fn log(event: &Event) {
             "the journal is corrupt; a partition that lacks fsynced records will go offline"
         ),
         Event::JournalReplayed { bytes, .. } => tracing::info!(bytes, "replayed the journal"),
+        Event::FileCorrupt { file, remedy } => {
+            tracing::warn!(%file, remedy, "a file is corrupt or missing")
+        }
         other => unreachable!("not a maintenance event: {other:?}"),
     }
 }

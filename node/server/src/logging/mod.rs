@@ -289,6 +289,7 @@ pub fn log(event: &Event) {
         | Event::CompactionFailed { .. }
         | Event::StaleReplicaReplaced { .. }
         | Event::JournalReplayed { .. }
+        | Event::FileCorrupt { .. }
         | Event::ScrubFailed { .. }
         | Event::ScrubCompleted { .. } => maintenance::log(event),
         Event::QuorumWarning { message } => tracing::warn!("{message}"),

@@ -54,7 +54,21 @@ fn perform(root: &Path, files: &mut BTreeMap<FileId, PathBuf>, op: FileOp) -> io
             return Err(rustix::io::Errno::NOENT.into());
         }
         FileOp::Write { file, at, data } => open(&file)?.write_all_at(&data.body, at)?,
-        FileOp::Sync { files: targets, .. } => {
+        FileOp::Rename { from, to } => {
+            let (from, to) = (root.join(from.relative()), root.join(to.relative()));
+            std::fs::rename(&from, &to)?;
+            files
+                .values_mut()
+                .filter(|path| **path == from)
+                .for_each(|path| path.clone_from(&to));
+        }
+        FileOp::Sync {
+            files: targets,
+            dirs,
+        } => {
+            for dir in dirs {
+                super::sync(&root.join(dir.relative()))?;
+            }
             for target in targets {
                 open(&target.file)?.sync_data()?;
             }

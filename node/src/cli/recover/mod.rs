@@ -1,11 +1,7 @@
 //! `seedlog recover`: accepts the loss in a corrupt or missing log, so that its broker can open it again. [`node`] has the
 //! operations on a whole node.
-//!
-//! Apart from replaying the journal, the command changes no segment. It lowers the flushed offset to the end of the valid
-//! records, which lets the broker's own recovery truncate there and nowhere earlier.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io::{self, Write as _},
     os::unix::fs::{MetadataExt as _, fchown},
@@ -15,16 +11,15 @@ use std::{
 
 use seedlog_core::{
     controller::decide::invalid_topic_name,
-    ids::{Offset, TopicName, TopicPartition, Uuid},
-    log::{checkpoint, partition_metadata, set_aside_name},
-    logdir::{SyncedMarks, files},
-    storage::{FilePath, LogDirId, Owner},
+    ids::{TopicName, TopicPartition, Uuid},
+    log::set_aside_name,
+    logdir::files,
+    recover::{FileChange, Plan, ReplicaPlan},
 };
 
-use self::scan::Scan;
 use super::output::{complain, print};
-use crate::files::private;
 use crate::files::{DirLock, LogDirError};
+use crate::{Clock, files::private};
 
 mod journal;
 mod node;
@@ -55,11 +50,14 @@ pub(super) struct RecoverArgs {
     force_quorum: bool,
     /// With --force-quorum: all other nodes that still have their disks [default: the brokers that are not controllers]
     #[arg(long, value_name = "IDS", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
-    #[arg(conflicts_with_all = ["restored", "topic", "partition"])]
+    #[arg(conflicts_with_all = ["restored", "salvage_metadata", "topic", "partition"])]
     survivors: Option<Vec<i32>>,
     /// Admit a log directory that was restored from a backup or a disk snapshot
     #[arg(long, group = "whole_node")]
     restored: bool,
+    /// Rebuild a corrupt metadata log from its intact records, if no other controller has it; this node becomes the only voter
+    #[arg(long, group = "whole_node")]
+    salvage_metadata: bool,
     /// Apply the recovery; the broker must be stopped
     #[arg(long)]
     accept_data_loss: bool,
@@ -82,7 +80,7 @@ pub(super) fn run(args: &RecoverArgs) -> ExitCode {
 fn check(root: &Path, topic: &str) -> io::Result<()> {
     if topic == "__cluster_metadata" {
         return Err(io::Error::other(
-            "the metadata log cannot be truncated: a voter must not forget committed records",
+            "the metadata log cannot be truncated: a voter must not forget committed records; see --salvage-metadata",
         ));
     }
     if invalid_topic_name(topic).is_some() {
@@ -116,105 +114,41 @@ fn recover(args: &RecoverArgs, topic: &str, partition: i32) -> io::Result<()> {
         topic: TopicName::new(topic),
         partition,
     };
-    let dir = root.join(name.to_string());
-    let topic_id = read(&dir.join(partition_metadata::FILE_NAME))?
-        .and_then(|text| partition_metadata::parse(&text));
-    let topic_id = topic_id.ok_or_else(|| {
-        failure(&dir, "no such replica; if its directory was lost, start the broker once so that it recreates partition.metadata")
-    })?;
-    let mut marks = SyncedMarks::new(Owner::NOBODY, &FilePath::root(LogDirId(0)));
-    marks.load(&read(&root.join(files::SYNCED_MARKS))?.unwrap_or_default());
-    let mut recovery_points = offsets(&root.join(files::RECOVERY_POINT))?;
-    let flushed = marks
-        .get(topic_id, name.partition)
-        .max(recovery_points.remove(&name).unwrap_or(0));
-    let log_starts = offsets(&root.join(files::LOG_START))?;
-    let log_start = log_starts.get(&name).copied().unwrap_or(0);
-    let scan = scan::scan(root, &name, log_start, flushed)?;
-    print(format_args!(
-        "{name}: valid records: {}",
-        range(scan.start, scan.end)
-    ))?;
-    describe_loss(&scan, log_start, flushed)?;
+    let replica = ReplicaPlan::read(&name, Clock::start().now(), &mut scan::read_only(root));
+    let replica =
+        replica.map_err(|error| io::Error::other(format!("{}{error}", root.join("").display())))?;
+    let plan = replica.plan();
+    plan.report().iter().try_for_each(print)?;
     if !args.accept_data_loss {
-        return print(
-            "Nothing was changed. To recover the log, stop the broker and repeat this command with --accept-data-loss.",
-        );
+        return print(if plan.loses_data() {
+            "Nothing was changed. To recover the log, stop the broker and repeat this command with --accept-data-loss."
+        } else {
+            "Nothing was changed. The log needs no recovery."
+        });
     }
-    if let Some((segment, _)) = &scan.cut {
-        let backup = back_up(root, &name, segment)?;
+    if let Some((segment, len)) = replica.truncation() {
+        let backup = back_up(root, &name, segment.name())?;
         print(format_args!(
             "The affected segments are saved in {}.",
             backup.display()
         ))?;
+        let path = root.join(segment.relative());
+        let file = File::options().write(true).open(&path);
+        file.and_then(|file| file.set_len(*len))
+            .and_then(|()| sync(&path))
+            .map_err(|error| failure(&path, error))?;
     }
-    remove(root, files::CLEAN_SHUTDOWN)?;
-    advance_log_start(root, log_starts, &name, scan.start)?;
-    // Records below the log start need not be readable.
-    let keep = if scan.end > scan.start { scan.end } else { 0 };
-    marks.advance(topic_id, name.partition, flushed);
-    marks.lower(topic_id, name.partition, keep);
-    replace(root, files::SYNCED_MARKS, &marks.to_bytes())?;
-    replace(
-        root,
-        files::RECOVERY_POINT,
-        checkpoint::encode_offsets(&recovery_points).as_bytes(),
-    )?;
-    print(format_args!(
-        "Start the broker: {name} continues at offset {}.",
-        scan.end
-    ))
+    apply(root, plan)
 }
 
-/// Accepts the loss of the first segments as a deletion.
-fn advance_log_start(
-    root: &Path,
-    mut log_starts: BTreeMap<TopicPartition, Offset>,
-    name: &TopicPartition,
-    start: Offset,
-) -> io::Result<()> {
-    if log_starts.insert(name.clone(), start).unwrap_or(0) == start {
-        return Ok(());
+fn apply(root: &Path, plan: &Plan) -> io::Result<()> {
+    for change in plan.changes() {
+        match change {
+            FileChange::Replace(path, content) => replace(root, path.relative(), content)?,
+            FileChange::Remove(path) => remove(root, path.relative())?,
+        }
     }
-    replace(
-        root,
-        files::LOG_START,
-        checkpoint::encode_offsets(&log_starts).as_bytes(),
-    )
-}
-
-fn describe_loss(scan: &Scan, log_start: Offset, flushed: Offset) -> io::Result<()> {
-    if scan.start > log_start {
-        print(format_args!(
-            "The first segment is missing. Recovery loses {} and advances the log start offset.",
-            range(log_start, scan.start)
-        ))?;
-    } else if scan.end >= flushed {
-        print("No flushed record is corrupt or missing.")?;
-    }
-    if scan.end >= flushed {
-        return Ok(());
-    }
-    if let Some((segment, position)) = &scan.cut {
-        print(format_args!(
-            "The valid data ends at byte {position} of {segment}."
-        ))?;
-    }
-    print(format_args!(
-        "Recovery loses {}, and any unflushed records after them. New records reuse these offsets.",
-        range(scan.end, flushed)
-    ))?;
-    print(
-        "If another replica is intact, elect that one instead: followers truncate to match their leader.",
-    )
-}
-
-fn range(from: Offset, to: Offset) -> String {
-    if from < to {
-        format!("offsets {from} to {}", to - 1)
-    } else {
-        "none".to_owned()
-    }
+    print(plan.next_step())
 }
 
 /// Copies the segment that will be truncated, and links the later ones, which will be removed.
@@ -273,14 +207,6 @@ fn remove(root: &Path, name: &str) -> io::Result<()> {
 
 fn sync(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
-}
-
-fn offsets(path: &Path) -> io::Result<BTreeMap<TopicPartition, Offset>> {
-    let parsed = read(path)?.map(|bytes| checkpoint::parse_offsets(&bytes));
-    Ok(parsed
-        .transpose()
-        .map_err(|error| failure(path, error))?
-        .unwrap_or_default())
 }
 
 fn read(path: &Path) -> io::Result<Option<Vec<u8>>> {

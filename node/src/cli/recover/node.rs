@@ -1,15 +1,14 @@
-//! `seedlog recover --force-quorum` and `--restored`: prints the core's plan for a stopped node, and applies it.
+//! `seedlog recover --force-quorum`, `--restored` and `--salvage-metadata`: prints the core's plan for a stopped node, and applies it.
 
-use std::{collections::BTreeMap, io, path::Path};
+use std::io;
 
 use seedlog_core::{
     ids::NodeId,
     logdir::files::{self, MetaProperties},
-    recover::{FileChange, StoppedNode},
-    storage::{FaultKind, StorageFault},
+    recover::{StoppedNode, salvage_metadata},
 };
 
-use super::{NOT_A_LOG_DIR, RecoverArgs, failure, read, remove, replace, scan};
+use super::{NOT_A_LOG_DIR, RecoverArgs, apply, failure, read, scan};
 use crate::{Clock, cli::output::print, files::DirLock, sys};
 
 pub(super) fn recover(args: &RecoverArgs) -> io::Result<()> {
@@ -25,14 +24,22 @@ pub(super) fn recover(args: &RecoverArgs) -> io::Result<()> {
     let lock = may_change.then(|| DirLock::take(root, &mut Vec::new()));
     let _lock = lock.transpose().map_err(io::Error::other)?;
     let meta = MetaProperties::parse(&read(&meta_path)?.unwrap_or_default());
-    let node = read_node(root, meta.map_err(|error| failure(root, error))?)?;
-    let plan = if args.restored {
-        node.admit_restored(sys::random()?)
+    let (meta, now) = (
+        meta.map_err(|error| failure(root, error))?,
+        Clock::start().now(),
+    );
+    let perform = &mut scan::read_only(root);
+    let plan = if args.salvage_metadata {
+        salvage_metadata(meta, now, perform)
+    } else if args.restored {
+        let random = sys::random()?;
+        StoppedNode::read(meta, now, perform).and_then(|node| node.admit_restored(random))
     } else {
         let survivors = args.survivors.as_ref();
         let survivors: Option<Vec<NodeId>> =
             survivors.map(|ids| ids.iter().copied().map(NodeId).collect());
-        node.force_quorum(survivors.as_deref())
+        StoppedNode::read(meta, now, perform)
+            .and_then(|node| node.force_quorum(survivors.as_deref()))
     };
     let plan = plan.map_err(|error| failure(root, error))?;
     plan.report().iter().try_for_each(print)?;
@@ -41,27 +48,5 @@ pub(super) fn recover(args: &RecoverArgs) -> io::Result<()> {
             "Nothing was changed. To recover, stop the node and repeat this command with --accept-data-loss.",
         );
     }
-    for change in plan.changes() {
-        match change {
-            FileChange::Replace(path, content) => replace(root, path.relative(), content)?,
-            FileChange::Remove(path) => remove(root, path.relative())?,
-        }
-    }
-    print(plan.next_step())
-}
-
-fn read_node(root: &Path, meta: MetaProperties) -> io::Result<StoppedNode> {
-    let mut open = BTreeMap::new();
-    let mut perform = |op| {
-        scan::perform(root, &mut open, op).map_err(|error| StorageFault {
-            kind: match error.kind() {
-                io::ErrorKind::NotFound => FaultKind::NotFound,
-                io::ErrorKind::PermissionDenied => FaultKind::Denied,
-                _ => FaultKind::Io,
-            },
-            os_code: error.raw_os_error().unwrap_or(0),
-        })
-    };
-    StoppedNode::read(meta, Clock::start().now(), &mut perform)
-        .map_err(|error| failure(root, error))
+    apply(root, &plan)
 }

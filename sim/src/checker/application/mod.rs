@@ -187,13 +187,13 @@ impl GroupCheckers {
         }
     }
 
-    /// A corrupt partition stops every consumer that it is assigned to.
+    /// A partition that corruption has left unavailable stops every consumer that it is assigned to.
     fn is_exempt(&self, model: &Ghost) -> bool {
         !is_available(model, self.log)
-            || model
-                .places()
-                .of_clients()
-                .any(|place| model.is_damaged(place))
+            || model.places().of_clients().any(|place| {
+                model.is_corrupt_everywhere(place)
+                    || model.is_damaged(place) && !is_available(model, place)
+            })
     }
 
     fn check_settled(&self, model: &Ghost, now: SimTime) -> Result<(), Violation> {

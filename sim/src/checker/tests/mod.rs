@@ -710,19 +710,3 @@ fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
         assert_eq!(bench.is_ok(), is_excused);
     }
 }
-
-#[test]
-fn replica_with_a_corrupt_leader_epoch_is_not_repaired() {
-    for epoch in [0, 1 << 23] {
-        let mut bench = acknowledged(Availability::default(), policy(true, 2), ALL);
-        lose_tail(&mut bench, 1, Cause::Corruption);
-        super::bench::log_of_epochs(&mut bench.disk, &[(5, 6, epoch), (6, 7, 0)]);
-        bench.event(Event::LogOpened {
-            partition: partition(),
-            start: 0,
-            end: 7,
-            recovered: false,
-        });
-        assert_eq!(bench.is_repaired_at(7), epoch == 0);
-    }
-}

@@ -70,7 +70,7 @@ async fn lookups_from(auditor: &mut Auditor, log: &mut Partition, start: i64) ->
         by_offset(auditor, log, &records).await?;
         let result = async {
             by_epoch(log, &records).await?;
-            auditor.basis = Basis::TimeIndex(auditor.plan.target.place);
+
             by_time(auditor, log, &records).await
         }
         .await;

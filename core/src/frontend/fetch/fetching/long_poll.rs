@@ -103,7 +103,9 @@ impl Fetching {
             ..self.read_request(at, ReadId(0))
         };
         let log = partition.log();
-        if log.needs_disk(&request) || log.is_in_earlier_segment(claim.fetch_offset, limit) {
+        if log.needs_disk(context.now.instant, &request)
+            || log.is_in_earlier_segment(claim.fetch_offset, limit)
+        {
             return true;
         }
         let ahead = match partitions.read(&mut context, slot, request) {

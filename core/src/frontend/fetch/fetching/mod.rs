@@ -262,7 +262,7 @@ impl Fetching {
         let must_queue = !room.for_disk_read
             && partitions
                 .get(slot)
-                .is_some_and(|partition| partition.log().needs_disk(&request));
+                .is_some_and(|partition| partition.log().needs_disk(context.now.instant, &request));
         if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
             // The response leaves with what it has: to wait while holding records would defeat the budget.
             request.max_bytes = 0;
@@ -351,8 +351,8 @@ impl Fetching {
         let limit = place.isolate(partition, limit);
         place.hides_empty_batches =
             self.sender.follower().is_none() && partition.log().may_have_gaps();
-        // With nothing settled, the log returns bytes and never a file range.
-        let settled = if place.hides_empty_batches {
+        // With nothing settled, the log returns bytes and never a file range. So a follower only gets what is verified.
+        let settled = if place.hides_empty_batches || self.sender.follower().is_some() {
             0
         } else {
             partition.high_watermark()

@@ -44,10 +44,14 @@ fn commit_of_older_entries_by_counting_copies_is_caught() {
 
 #[test]
 fn commit_index_of_another_log_is_caught() {
-    is_caught_by(
-        Planted::B29,
-        &["CommittedAgreement", "HWSound", "TruncBelowHW"],
-    );
+    // In some seeds the replica notices the divergence first and exits, which proves nothing about these checkers.
+    let names = ["CommittedAgreement", "HWSound", "TruncBelowHW"];
+    let mut failures =
+        (0..SEEDS).filter_map(|seed| swarm::run(seed, PlantedSet::only(Planted::B29)).1.err());
+    let (name, what) = failures
+        .find(|(name, _)| *name != "Rejoin")
+        .expect("B29 is found");
+    assert!(names.contains(&name), "{name}: {what}");
 }
 
 #[test]

@@ -257,11 +257,7 @@ impl Writer<'_> {
     }
 
     async fn compare_replica(&mut self, id: i32) -> Step<bool> {
-        let snapshot = self.snapshot(id).await;
-        if matches!(snapshot, Err(Stop::Wrong(..))) {
-            self.auditor.basis = Basis::CompactedReplica;
-        }
-        let snapshot = snapshot?;
+        let snapshot = self.snapshot(id).await?;
         self.visible.insert(id, snapshot.visible.len());
         self.model.judge(&snapshot)
     }

@@ -1,0 +1,98 @@
+//! What the operator of a single node does about an offline partition or an exit: read the message, and run `seedlog recover`.
+
+use seedlog_core::{
+    event::Event,
+    logdir::files::{META_PROPERTIES, MetaProperties},
+    recover::{FileChange, Plan, RecoverError, ReplicaPlan, salvage_metadata},
+    storage::{FileOp, OpResult, StorageFault},
+    time::{Instant, Now, Timestamp},
+};
+use seedlog_sim::disk::Disk;
+
+use crate::{
+    edits::{self, Edit},
+    history::History,
+    world::{Failure, Step, World, equal},
+};
+
+pub(crate) fn recover(world: &mut World, history: &mut History, path: &str, edit: Edit) -> Step {
+    // Other partitions may still be opening.
+    world.sleep(200);
+    let mut alarms = world.take_alarms();
+    let now = Now {
+        instant: Instant::ORIGIN,
+        wall: Timestamp::from_millis(world.wall_ms()),
+    };
+    let check_name = |message: &str| {
+        // A journal that is short or missing shows only in the segments that lack its records.
+        let names_file =
+            message.contains(path) || message.contains(&edit.new_path(path)) || path == "journal";
+        equal(names_file, true, &format!("{message:?} names the file"))
+    };
+    if let Some(Event::Fatal { message }) =
+        alarms.iter().find(|it| matches!(it, Event::Fatal { .. }))
+    {
+        check_name(message)?;
+        equal(message.contains("--salvage-metadata"), true, message)?;
+        world.kill(0);
+        let disk = world.cluster.disk_mut(0);
+        let meta = MetaProperties::parse(disk.read_file(META_PROPERTIES).unwrap_or_default())
+            .expect("only one file is corrupt");
+        let plan = salvage_metadata(meta, now, &mut read_only(disk)).map_err(rejected)?;
+        apply(disk, &plan);
+        alarms.clear();
+    } else {
+        world.stop(0);
+    }
+    for alarm in alarms {
+        let Event::PartitionOffline {
+            partition, file, ..
+        } = alarm
+        else {
+            unreachable!("the node has not exited");
+        };
+        check_name(file.relative())?;
+        let disk = world.cluster.disk_mut(0);
+        let replica = ReplicaPlan::read(&partition, now, &mut read_only(disk)).map_err(rejected)?;
+        if let Some((segment, len)) = replica.truncation() {
+            Edit::Shorten { to: *len as usize }.apply(disk, segment.relative());
+        }
+        apply(disk, replica.plan());
+        equal(
+            path.ends_with(".log") || path == "journal",
+            true,
+            "only a file with records takes a partition offline",
+        )?;
+        let valid = replica.plan().report()[0]
+            .split(' ')
+            .filter_map(|word| word.parse().ok());
+        let valid = match valid.collect::<Vec<i64>>()[..] {
+            [first, last] => first..last + 1,
+            _ => 0..0,
+        };
+        history.accept_loss(partition.topic.as_str(), valid);
+    }
+    world.start();
+    Ok(())
+}
+
+fn read_only(disk: &Disk) -> impl FnMut(FileOp) -> Result<OpResult, StorageFault> + use<> {
+    let mut copy = disk.clone();
+    move |op| match op {
+        FileOp::List { .. } | FileOp::Open { .. } | FileOp::Read { .. } => copy.apply(&op),
+        _ => Ok(OpResult::Done),
+    }
+}
+
+fn apply(disk: &mut Disk, plan: &Plan) {
+    for change in plan.changes().iter().cloned() {
+        match change {
+            FileChange::Replace(path, content) => edits::write(disk, path, content),
+            FileChange::Remove(path) => edits::remove(disk, path),
+        }
+    }
+}
+
+fn rejected(error: RecoverError) -> Failure {
+    Failure::Wrong(format!("seedlog recover: {error}"))
+}

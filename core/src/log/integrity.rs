@@ -1,0 +1,27 @@
+//! What a log's host knows about it that decides how the log guards against corruption.
+
+/// The settings of one log. The default trusts the [`OpenHint`](super::OpenHint) and writes the formats of level 4.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Integrity {
+    /// The cluster is at `seedlog.metadata.version` 5.
+    pub(crate) writes_checksums: bool,
+    /// No checksum covered the log start offset of the hint.
+    pub(crate) is_start_unverified: bool,
+    /// If this is known, opening the log verifies its boundaries.
+    pub(crate) replicas: Option<Replicas>,
+    /// Corruption fails the reads in progress, but leaves the log in service.
+    pub(crate) survives_corrupt_reads: bool,
+}
+
+/// Whether a corrupt log can be fetched again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replicas {
+    One,
+    Several,
+}
+
+impl Replicas {
+    pub(crate) const fn of(count: usize) -> Self {
+        if count > 1 { Self::Several } else { Self::One }
+    }
+}

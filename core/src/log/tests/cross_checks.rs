@@ -1,0 +1,144 @@
+//! Values that no checksum covers are compared with a second source, also in the formats of feature level 4.
+
+use super::{
+    disk::{Disk, Keep},
+    host::{Host, TOPIC_ID, batch, dir, fresh, small_config},
+};
+use crate::{
+    event::StartReason,
+    log::{
+        Integrity, OpenHint, Replicas,
+        checkpoint::{parse_offsets, with_checksum},
+    },
+};
+
+fn open(disk: Disk, hint: OpenHint, integrity: Integrity) -> Host {
+    let mut host = Host::on(disk, small_config(), hint);
+    host.log.integrity = integrity;
+    host.open();
+    host.run();
+    host
+}
+
+/// Returns a stopped log of several segments with the offsets 4 to 79.
+fn stopped(integrity: Integrity) -> (Disk, OpenHint) {
+    let mut host = open(Disk::new(), fresh(), integrity);
+    for at in 0..40 {
+        host.append(&batch(at)).unwrap();
+    }
+    host.flush_all();
+    host.with(|log, cx| log.delete_before(cx, 4, StartReason::DeleteRecords));
+    let (disk, mut hint) = host.stop();
+    (hint.fresh, hint.shared_name) = (Some(TOPIC_ID), true);
+    (disk, hint)
+}
+
+#[test]
+fn no_flipped_bit_changes_an_offset_of_a_checksummed_checkpoint() {
+    let text = with_checksum("0\n2\norders 0 100\norders 1 7\n");
+    let offsets = parse_offsets(text.as_bytes()).unwrap();
+    assert_eq!(offsets.len(), 2);
+    for bit in 0..text.len() * 8 {
+        let mut bytes = text.clone().into_bytes();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        if let Ok(read) = parse_offsets(&bytes) {
+            assert!(
+                offsets
+                    .iter()
+                    .all(|(partition, offset)| read.get(partition) == Some(offset)),
+                "{bit}"
+            );
+        }
+    }
+}
+
+#[test]
+fn unverified_log_start_offset_deletes_nothing() {
+    for writes_checksums in [false, true] {
+        let integrity = Integrity {
+            writes_checksums,
+            is_start_unverified: true,
+            ..Integrity::default()
+        };
+        let (disk, hint) = stopped(integrity);
+        for log_start in [4, 5, 44, 400] {
+            let host = open(disk.clone(), OpenHint { log_start, ..hint }, integrity);
+            assert_eq!((host.log.start(), host.log.end()), (4, 80), "{log_start}");
+        }
+    }
+}
+
+#[test]
+fn replica_without_a_middle_segment_does_not_open() {
+    let integrity = Integrity {
+        replicas: Some(Replicas::Several),
+        ..Integrity::default()
+    };
+    let (mut disk, hint) = stopped(integrity);
+    let whole = open(disk.clone(), hint, integrity);
+    assert!(whole.log.is_open());
+    let base = whole.log.probe().segments[1].0;
+    for suffix in ["log", "index", "timeindex"] {
+        disk.overwrite(&dir().join(&format!("{base:020}.{suffix}")), None);
+    }
+    assert!(!open(disk, hint, integrity).log.is_open());
+}
+
+#[test]
+fn only_replica_rebuilds_an_epoch_checkpoint_that_contradicts_its_batches() {
+    let integrity = Integrity {
+        replicas: Some(Replicas::One),
+        ..Integrity::default()
+    };
+    let (mut disk, hint) = stopped(integrity);
+    let name = "leader-epoch-checkpoint";
+    let intact = disk.files(&dir())[name].clone();
+    disk.overwrite(&dir().join(name), Some(b"0\n1\n3 4\n".to_vec()));
+    let host = open(disk, hint, integrity);
+    assert!(host.log.is_open());
+    assert_eq!(host.stop().0.files(&dir())[name], intact);
+}
+
+#[test]
+fn batch_of_the_active_segment_is_verified_after_two_seconds() {
+    let mut host = open(Disk::new(), fresh(), Integrity::default());
+    host.append(&batch(0)).unwrap();
+    host.flush_all();
+    host.read_all().unwrap();
+    let before = host.reads;
+    host.read_all().unwrap();
+    assert_eq!(host.reads, before);
+    host.now.instant = host.now.instant.plus_millis(2_000);
+    host.read_all().unwrap();
+    assert!(host.reads > before);
+}
+
+/// Cluster seed 0x77133.
+#[test]
+fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
+    let (disk, hint) = stopped(Integrity::default());
+    for to in [5, 31, 79] {
+        for budget in 0.. {
+            let mut host = open(disk.clone(), hint, Integrity::default());
+            let kept = host.log.end_after_truncation(to, true);
+            host.budget = budget;
+            host.with(|log, cx| log.truncate_to(cx, to));
+            let is_done = host.run();
+            host.disk.crash(Keep::All);
+            let crashed = OpenHint {
+                clean: false,
+                recovery_point: kept,
+                synced: kept,
+                ..hint
+            };
+            let host = open(host.disk, crashed, Integrity::default());
+            assert!(
+                host.log.is_open() && host.log.end() >= to - 1,
+                "{to} {budget}"
+            );
+            if is_done {
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Corrupts a file of a node, and tells the checkers which data that puts at risk.
+
+use super::Cluster;
+use crate::{
+    checker::NodeChange,
+    disk::{Damage, DamageDone, Disk},
+    glob::Glob,
+};
+
+fn is_metadata_log(file: &Glob) -> bool {
+    file.to_string().starts_with(METADATA)
+        && ["0.log", "quorum-state"]
+            .iter()
+            .any(|name| file.matches(&format!("{METADATA}/{name}")))
+}
+
+/// Without a snapshot, the next start is certain to notice.
+fn is_read_in_full(disk: &Disk) -> bool {
+    !disk
+        .names_in(METADATA)
+        .any(|name| name.ends_with(".checkpoint"))
+}
+
+/// A node has the checksums of feature level 5 once it has written this file.
+fn has_identity_backup(disk: &Disk) -> bool {
+    let backup = disk
+        .files()
+        .into_iter()
+        .find(|(path, _)| path == "meta.properties.backup");
+    backup
+        .and_then(|(_, id)| disk.content(id))
+        .is_some_and(|(bytes, durable)| bytes[..durable].ends_with(b"\n"))
+}
+
+const METADATA: &str = "__cluster_metadata-0";
+
+/// Returns false if no file matches, or if the fault would exceed the budget.
+pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: &Glob) -> bool {
+    let model = cluster.jury.ghost();
+    let disk = &mut cluster.hosts[node].device.disk;
+    let is_field = damage == Damage::FlipField;
+    // The node gives up its directory id with its metadata log, so this counts as the loss of a voter's disk.
+    let resets_voter = is_field && is_metadata_log(file);
+    let is_replaceable = model.is_voter(node)
+        && model.has_quorum_without(node)
+        && !model.expects_voter_removals()
+        && !model.starts_with_one_voter();
+    if resets_voter && !(is_replaceable && is_read_in_full(disk))
+        || is_field && !has_identity_backup(disk)
+    {
+        return false;
+    }
+    let journaled = disk.journaled();
+    let Some(done) = disk.damage(damage, file, &mut cluster.chance) else {
+        return false;
+    };
+    cluster.plan.lossy += usize::from(is_field || done.path.ends_with(".log"));
+    if done.path == "journal" {
+        disk.on_journal_written(0);
+        for (path, _) in &journaled - &disk.journaled() {
+            cluster.node_changed(node, NodeChange::Damaged(&DamageDone { path, at: 0 }));
+        }
+    }
+    if resets_voter {
+        cluster.disasters.drop_snapshot(node);
+        cluster.node_changed(node, NodeChange::Wiped);
+    }
+    cluster.node_changed(node, NodeChange::Damaged(&done));
+    true
+}
