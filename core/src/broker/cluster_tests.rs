@@ -48,7 +48,7 @@ pub(super) struct Net {
     parcels: Vec<Parcel>,
     pub(super) now: Now,
     correlation_id: i32,
-    properties: BTreeMap<String, String>,
+    pub(super) properties: BTreeMap<String, String>,
 }
 
 const DELAY_MS: u64 = 1;

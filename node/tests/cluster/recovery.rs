@@ -6,10 +6,13 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
+    thread,
+    time::Duration,
 };
 
 use seedlog_core::protocol::messages::{DescribeQuorumRequestData, describe_quorum_request};
 use seedlog_test_support::{
+    application::Applications,
     broker::Site,
     features::{self, eventually, text},
     paths,
@@ -324,4 +327,65 @@ pub(crate) fn only_node_restored(setting: &Setting) -> String {
     produce(process.address(), TOPIC, 2);
     assert_holds(process.address(), TOPIC, &[0, 2]);
     "the node is back at its backup".to_owned()
+}
+
+/// Reads a topic to its end with kcat and with `seedlog consume`, under both isolation levels. The high watermarks are stale
+/// until the `absent` nodes start.
+fn read_to_end(
+    setting: &Setting,
+    trio: &mut Trio,
+    topic: &str,
+    absent: &[usize],
+    records: usize,
+) -> String {
+    let logs = setting.directory(0).with_file_name("clients");
+    let clients = Applications::new(Path::new(""), &trio.addresses()[2..], &logs);
+    let readers = [
+        ("kcat".into(), "-C"),
+        ("kcat".into(), "-C -X isolation.level=read_uncommitted"),
+        (
+            paths::binary(),
+            "consume --from-beginning --isolation-level read_committed",
+        ),
+        (
+            paths::binary(),
+            "consume --from-beginning --isolation-level read_uncommitted",
+        ),
+    ];
+    let readers = readers.map(|(program, arguments): (PathBuf, &str)| {
+        let mut command = Command::new(program);
+        command.args(arguments.split(' '));
+        command.args(["-e", "-t", topic, "-b", clients.bootstrap()]);
+        clients.spawn("reader", command)
+    });
+    thread::sleep(Duration::from_secs(5));
+    trio.start(absent);
+    assert_eq!(
+        readers.map(|mut it| it.finish().lines().count()),
+        [records; 4]
+    );
+    format!("every reader got {records} records")
+}
+
+pub(crate) fn end_after_outage(setting: &Setting) -> String {
+    let (mut trio, address) = cluster(setting);
+    trio.create("strict", 3, &[("min.insync.replicas", "3")]);
+    produce(address, "strict", 0);
+    // Only the first hundred are below the checkpointed high watermarks.
+    thread::sleep(Duration::from_secs(6));
+    produce(address, "strict", 1);
+    outage(&mut trio);
+    trio.start(&[2, 3]);
+    read_to_end(setting, &mut trio, "strict", &[1], 200)
+}
+
+pub(crate) fn end_after_forced_quorum(setting: &Setting) -> String {
+    let (mut trio, address) = cluster(setting);
+    produce(address, TOPIC, 1);
+    outage(&mut trio);
+    trio.replace_disk(1);
+    trio.replace_disk(2);
+    Host::of(setting, 3).run("Force a quorum", 1);
+    trio.start(&[3]);
+    read_to_end(setting, &mut trio, TOPIC, &[1, 2], 200)
 }

@@ -31,7 +31,7 @@ impl Setting {
 /// Runs to its end or fails; says what was seen.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
-pub(crate) const ALL: [(&str, Scenario); 44] = [
+pub(crate) const ALL: [(&str, Scenario); 46] = [
     ("host with slow lookups", crate::hosts::slow_lookups),
     ("host with late names", crate::hosts::late_names),
     (
@@ -151,6 +151,14 @@ pub(crate) const ALL: [(&str, Scenario); 44] = [
     (
         "share delivery from an added partition",
         crate::share_delivery::added_partition,
+    ),
+    (
+        "no early end after an outage",
+        crate::recovery::end_after_outage,
+    ),
+    (
+        "no early end after a forced quorum",
+        crate::recovery::end_after_forced_quorum,
     ),
     ("reassignment tool", elastic::reassignment_tool),
     ("streams word count", streams::word_count),

@@ -240,6 +240,8 @@ impl Consumer {
                 (answer.last_stable_offset, answer.aborted_transactions)
             }
         };
+        // A replica whose high watermark may be stale gives an upper bound of the end in this field.
+        let end = end.max(answer.snapshot_id.end_offset);
         let fetched = Fetched {
             end,
             aborted: AbortedFilter::new(aborted.unwrap_or_default()),

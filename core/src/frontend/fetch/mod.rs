@@ -6,6 +6,7 @@
 
 mod disk_reads;
 mod empty_batches;
+mod end;
 mod fetching;
 mod key;
 mod parked;

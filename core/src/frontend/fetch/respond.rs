@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Fetching, Place};
+use super::{Fetching, Place, end};
 use crate::{
     frontend::{Call, Frontend, Services},
     ids::NodeId,
@@ -26,6 +26,9 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
         mut places,
         ..
     } = fetching;
+    for place in &mut places {
+        end::mark_if_stale(services, &sender, place);
+    }
     let read: Vec<_> = places
         .iter()
         .map(|place| (place.key.clone(), place.read(services, sender.reader)))
