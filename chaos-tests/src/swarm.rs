@@ -77,7 +77,12 @@ impl Family {
             Self::Single => plain_single(seed, planted),
             Self::Cluster => plain_cluster(seed, planted),
         };
-        nemesis::with_journal(scenario, seed)
+        let scenario = nemesis::with_journal(scenario, seed);
+        // Clusters run on the previous formats until their operator finalizes the upgrade.
+        if seed % 8 == 7 {
+            return scenario.property("seedlog.initial.metadata.version", "4");
+        }
+        scenario
     }
 }
 

@@ -1,7 +1,7 @@
 //! The corruption enumeration: every file of one node, corrupted in every way of [`edits`], in every [`Situation`].
 //!
 //! `SEEDLOG_CASE` selects the cases whose name contains it, `SEEDLOG_STRIDE` every nth of those, and `SEEDLOG_TRACE`
-//! prints the brokers' events.
+//! prints the brokers' events. `SEEDLOG_LEVEL=4` shows what the formats without checksums cannot withstand.
 
 mod edits;
 mod history;
@@ -70,6 +70,9 @@ impl Situation {
         let Self(role, state) = self;
         let nodes = if role == Role::Single { 1 } else { 3 };
         let mut scenario = history::scenario(nodes);
+        if let Ok(level) = std::env::var("SEEDLOG_LEVEL") {
+            scenario = scenario.property("seedlog.initial.metadata.version", &level);
+        }
         if state != State::PowerLost {
             // Otherwise the records are above the recovery point, and in the journal.
             scenario = scenario.property("log.flush.offset.checkpoint.interval.ms", "2000");

@@ -9,7 +9,9 @@ use super::{
 use crate::{
     controller::{
         AnyRequest, Capability, Ticket,
-        features::{FEATURES, VoterFeatures, highest_common_levels},
+        features::{
+            FEATURES, VoterFeatures, highest_common_levels, initial_level_max, initial_levels,
+        },
         image::{MetadataImage, ReplayError},
         records::{BalancingV1, METADATA_VERSION, METADATA_VERSION_MAX, Record},
     },
@@ -38,17 +40,18 @@ pub(super) struct FeatureUpdates {
     /// The first records of a new cluster, without feature levels.
     bootstrap_records: Vec<Record>,
     auto_upgrade: bool,
+    initial_level_max: u16,
 }
 
 impl FeatureUpdates {
     pub(super) fn new(config: &ClusterConfig<'_>, cluster_id: Uuid) -> Self {
         let mut bootstrap_records = founding::first_records(config, cluster_id);
         bootstrap_records.retain(|record| !matches!(record, Record::FeatureLevel(_)));
-        let auto_upgrade = MetadataImage::new()
-            .layers(config.fixed, config.broker.node_id)
-            .broker_value(AUTO_UPGRADE)
-            .text;
+        let image = MetadataImage::new();
+        let layers = image.layers(config.fixed, config.broker.node_id);
+        let auto_upgrade = layers.broker_value(AUTO_UPGRADE).text;
         Self {
+            initial_level_max: initial_level_max(&layers),
             probe: None,
             next_probe: Instant::ORIGIN,
             requests: Vec::new(),
@@ -115,7 +118,7 @@ impl Cluster {
         }
         self.controller.append_own(self.auto_upgrade(voters));
         if self.raft.awaits_bootstrap() && voters.values().all(Option::is_some) {
-            let mut records = highest_common_levels(&MetadataImage::new(), voters);
+            let mut records = initial_levels(voters, self.features.initial_level_max);
             records.append(&mut self.features.bootstrap_records);
             // A voter of an older release keeps the level below that of initial SCRAM users.
             let mut image = MetadataImage::new();

@@ -9,7 +9,7 @@ use super::{
         METADATA_VERSION_MAX, Record,
     },
 };
-use crate::ids::NodeId;
+use crate::{config::Layers, ids::NodeId};
 
 /// Kafka's feature whose level 1 enables the consumer rebalance protocol (KIP-848).
 pub(crate) const GROUP_VERSION: &str = "group.version";
@@ -97,6 +97,23 @@ pub(crate) fn highest_common_levels(image: &MetadataImage, voters: &VoterFeature
         (level > image.feature_level(&name)).then(|| FeatureLevelV1 { name, level }.into())
     };
     FEATURES.iter().filter_map(raise).collect()
+}
+
+/// Returns the setting that limits the metadata version of a new cluster.
+pub(crate) fn initial_level_max(layers: &Layers<'_>) -> u16 {
+    let level = layers.broker_number("seedlog.initial.metadata.version");
+    level
+        .and_then(|it| it.try_into().ok())
+        .unwrap_or(METADATA_VERSION_MAX)
+}
+
+/// Returns the feature levels of a new cluster.
+pub(crate) fn initial_levels(voters: &VoterFeatures, level_max: u16) -> Vec<Record> {
+    let mut records = highest_common_levels(&MetadataImage::new(), voters);
+    if let Some(Record::FeatureLevel(first)) = records.first_mut() {
+        first.level = first.level.min(level_max);
+    }
+    records
 }
 
 /// Something that a node may do only once the cluster has finalized a feature level.

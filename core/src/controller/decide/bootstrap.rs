@@ -3,7 +3,7 @@
 use crate::{
     config::Layers,
     controller::{
-        features::{VoterFeatures, highest_common_levels},
+        features::{VoterFeatures, initial_level_max, initial_levels},
         image::{ConfigResource, MetadataImage},
         records::{ClusterIdV1, ConfigV1, Record, VoterV1, VotersV1},
     },
@@ -28,7 +28,7 @@ pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) 
     }
     let all_brokers = ConfigResource::all_brokers();
     let min_isr = context.layers.broker_value("min.insync.replicas").text;
-    let mut records = highest_common_levels(image, &VoterFeatures::new());
+    let mut records = initial_levels(&VoterFeatures::new(), initial_level_max(&context.layers));
     records.extend([
         ClusterIdV1 {
             cluster_id: context.cluster_id.clone(),
