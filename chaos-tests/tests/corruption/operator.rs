@@ -1,5 +1,7 @@
 //! What the operator of a single node does about an offline partition or an exit: read the message, and run `seedlog recover`.
 
+use std::ops::{Bound, RangeBounds};
+
 use seedlog_core::{
     event::Event,
     logdir::files::{META_PROPERTIES, MetaProperties},
@@ -23,7 +25,15 @@ pub(crate) fn recover(world: &mut World, history: &mut History, path: &str, edit
         instant: Instant::ORIGIN,
         wall: Timestamp::from_millis(world.wall_ms()),
     };
+    let disk = world.cluster.disk(0).clone();
     let check_name = |message: &str| {
+        if matches!(edit, Edit::RemoveSegment) {
+            return equal(
+                names_gap(&disk, path, message),
+                true,
+                &format!("{message:?} names the gap"),
+            );
+        }
         // A journal that is short or missing shows only in the segments that lack its records.
         let names_file =
             message.contains(path) || message.contains(&edit.new_path(path)) || path == "journal";
@@ -95,4 +105,18 @@ fn apply(disk: &mut Disk, plan: &Plan) {
 
 fn rejected(error: RecoverError) -> Failure {
     Failure::Wrong(format!("seedlog recover: {error}"))
+}
+
+/// A segment that is gone with its indexes leaves no name behind. The message must then begin with the segment that ends at the
+/// gap, or with a missing one inside it.
+fn names_gap(disk: &Disk, removed: &str, message: &str) -> bool {
+    let named = message.split([':', ' ']).next().unwrap_or_default();
+    let between = (
+        Bound::Excluded(named.min(removed)),
+        Bound::Included(named.max(removed)),
+    );
+    let is_between = |path: &str| path.ends_with(".log") && between.contains(&path);
+    named.ends_with(".log")
+        && named.split('/').next() == removed.split('/').next()
+        && !disk.files().iter().any(|(path, _)| is_between(path))
 }

@@ -17,7 +17,7 @@ use crate::{
         },
     },
     raft::{EndQuorumEpochRequest, wire},
-    recover::{FileChange, Plan, StoppedNode},
+    recover::{FileChange, Plan, RecoverError, StoppedNode, salvage_metadata},
     storage::{FileOp, FilePath, LogDirId},
 };
 
@@ -433,5 +433,60 @@ fn first_identity_and_vote_are_written_again_after_their_fsync_failed() {
             host.events
         );
         assert_eq!(host.end_offset("orders"), 1);
+    }
+}
+
+fn salvage(net: &Net, at: usize) -> Result<Plan, RecoverError> {
+    let mut scratch = net.nodes[at].disk.clone();
+    let meta = MetaProperties::parse(&scratch.files[META_PROPERTIES]).unwrap();
+    salvage_metadata(meta, net.now, &mut |op| scratch.perform(op))
+}
+
+#[test]
+fn node_that_set_its_metadata_log_aside_bootstraps_no_cluster() {
+    let mut net = cluster();
+    outage(&mut net);
+    net.nodes[0]
+        .disk
+        .files
+        .get_mut("__cluster_metadata-0/quorum-state")
+        .unwrap()[20] ^= 1;
+    for at in [1, 2] {
+        net.nodes[at].disk = Disk::default();
+    }
+    start(&mut net, &ALL);
+    net.run(30_000, |_| false);
+    assert!(!ALL.into_iter().any(|at| has_led(&net, at)));
+    outage(&mut net);
+    let error = salvage(&net, 0).unwrap_err().to_string();
+    assert!(error.contains("set aside"), "{error}");
+}
+
+#[test]
+fn salvage_keeps_every_replica_of_a_lost_topic_and_suspends_retention() {
+    let mut net = cluster();
+    net.create(0, "other");
+    net.run(1_000, |_| false);
+    outage(&mut net);
+    let log = net.nodes[0]
+        .disk
+        .files
+        .get_mut("__cluster_metadata-0/00000000000000000000.log")
+        .unwrap();
+    let at = log.windows(6).position(|it| it == b"orders").unwrap();
+    log[at] ^= 1;
+    let plan = salvage(&net, 0).unwrap();
+    apply(&mut net, 0, plan.changes());
+    start(&mut net, &ALL);
+    assert_whole(&mut net, 1);
+    let cluster = net.nodes[0]
+        .broker
+        .as_ref()
+        .unwrap()
+        .cluster
+        .as_ref()
+        .unwrap();
+    for topic in ["orders", "other"] {
+        assert_eq!(cluster.topic_config(topic).retention_ms, None);
     }
 }

@@ -7,6 +7,7 @@ use super::{Call, Frontend, Services, TopicRef};
 use crate::{
     controller::decide::is_internal_topic,
     ids::Offset,
+    log::recorded_start,
     planted::Planted,
     protocol::{
         ErrorCode,
@@ -145,7 +146,7 @@ fn low_watermark(services: &Services<'_>, partition: &Partition) -> Offset {
         .flat_map(|leadership| leadership.followers())
         .filter(|(node, _)| is_alive(*node))
         .map(|(_, follower)| follower.log_start().unwrap_or(NO_LOW_WATERMARK))
-        .fold(partition.log().start(), Offset::min)
+        .fold(recorded_start(partition.log()), Offset::min)
 }
 
 fn check(
@@ -169,6 +170,15 @@ fn check(
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();
+    // A new leader's high watermark may be below acknowledged records. Clients retry after this error.
+    if (offset == TO_HIGH_WATERMARK
+        || (high_watermark + 1..=partition.log().end()).contains(&offset))
+        && partition
+            .latest_offset(None, true, services.planted)
+            .is_err()
+    {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
     let offset = if offset == TO_HIGH_WATERMARK {
         high_watermark
     } else {

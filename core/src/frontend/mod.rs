@@ -277,7 +277,10 @@ impl Frontend {
         match change {
             PartitionChange::Opened => self.on_opened(services, slot),
             PartitionChange::Grown => fetch::on_news(self, services, slot, News::Grown),
-            PartitionChange::HighWatermark => fetch::on_news(self, services, slot, News::Committed),
+            PartitionChange::HighWatermark => {
+                fetch::on_news(self, services, slot, News::Committed);
+                delete_records::look_at(self, services, slot);
+            }
             PartitionChange::BecameLeader => fetch::on_elected(self, services, slot),
             PartitionChange::Role => {
                 fetch::on_news(self, services, slot, News::Changed);

@@ -269,6 +269,35 @@ impl Log {
     }
 }
 
+/// Returns the log start offset that a crash cannot lower. Below feature level 5, that takes this checkpoint as a second witness.
+/// Nothing waits for a write that found the disk full, since deletion is what frees space.
+pub(crate) fn recorded_start(log: &Log) -> Offset {
+    let epochs = log.epochs();
+    let is_awaited = log.integrity.needs_start_witness() && epochs.write.is_some();
+    let witness = epochs.durable.first().filter(|_| is_awaited);
+    witness.map_or_else(|| log.start(), |(_, start)| log.start().min(*start))
+}
+
+pub(super) fn on_write_step(
+    log: &mut Log,
+    cx: &mut LogContext<'_>,
+    result: Result<OpResult, StorageFault>,
+) -> Result<(), Failure> {
+    let before = recorded_start(log);
+    let mut w = log.writer(cx);
+    let is_durable = w.epochs.on_completion(&mut w.env, w.durability, result)?;
+    if recorded_start(log) > before && log.is_open() {
+        if !is_durable {
+            log.epochs().report_durable(cx.events);
+        }
+        log.delete_below_start(cx);
+    }
+    if is_durable {
+        log.poll_close(cx);
+    }
+    Ok(())
+}
+
 impl Write {
     /// Submits the next step; returns false after the last.
     fn advance(&mut self, env: &mut Env<'_>, durability: &Durability) -> bool {

@@ -13,6 +13,13 @@ pub(crate) struct Integrity {
     pub(crate) survives_corrupt_reads: bool,
 }
 
+impl Integrity {
+    /// The metadata log, which alone survives corrupt reads, takes its start from a snapshot.
+    pub(crate) const fn needs_start_witness(self) -> bool {
+        self.replicas.is_some() && !self.writes_checksums && !self.survives_corrupt_reads
+    }
+}
+
 /// Whether a corrupt log can be fetched again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Replicas {

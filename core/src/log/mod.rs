@@ -72,7 +72,7 @@ pub(crate) mod tests;
 
 pub(crate) use cleaner::{MapBudget, Removals};
 pub use config::{LogConfig, OpenHint};
-pub(crate) use epochs::EPOCH_FILE;
+pub(crate) use epochs::{EPOCH_FILE, recorded_start};
 pub use event::{
     AppendBatch, AppendError, Appended, FetchSlice, FoundOffset, LogContext, LogEvent,
     LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome, ReadRequest,

@@ -3,7 +3,7 @@
 //! As in Kafka, a segment's age is that of its largest timestamp, so a record from the future retains its segment and all later
 //! ones. `message.timestamp.after.max.ms` bounds that, and [`Event::FutureTimestamp`] reports it.
 
-use super::{Log, LogContext, LogEvent, set_aside_name, write_times::LastRecord};
+use super::{Log, LogContext, LogEvent, recorded_start, set_aside_name, write_times::LastRecord};
 use crate::{
     batch::NO_LEADER_EPOCH,
     event::{Event, StartReason},
@@ -89,8 +89,8 @@ impl Log {
     }
 
     pub(super) fn delete_below_start(&mut self, cx: &mut LogContext<'_>) {
-        if self.cleaner().has_pass() {
-            // The end of the pass calls this again.
+        if self.cleaner().has_pass() || recorded_start(self) < self.start() {
+            // The end of the pass or of the write calls this again.
             return;
         }
         let mut w = self.writer(cx);

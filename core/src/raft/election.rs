@@ -84,7 +84,10 @@ impl Raft {
         if !self.has_voters {
             votes.require_witnesses(&self.peers.witnesses);
         }
-        votes.grant(&self.voters, self.local.key);
+        // A new cluster needs every vote, so this keeps a node that had one from bootstrapping another.
+        if self.has_voters || !self.peers.was_reset {
+            votes.grant(&self.voters, self.local.key);
+        }
         let could_win = votes.are_enough_of(&self.voters);
         self.enter(cx, Role::Prospective { leader, votes });
         if could_win {

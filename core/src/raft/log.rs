@@ -100,7 +100,7 @@ impl MetadataLog {
         };
         let mark = SyncedMark::new(owner, &folder);
         let mut log = Log::new(Self::partition(), folder, owner, Arc::new(settings), hint);
-        log.integrity.replicas = Some(Replicas::of(config.voters.len()));
+
         log.keep_unsettled(true);
         Self {
             owner,
@@ -288,6 +288,26 @@ impl MetadataLog {
         };
         let outcome = self.log.read(&mut context(cx, &mut self.events), request);
         (id, outcome)
+    }
+
+    /// Opens a log that exists. Only a node without peers trusts its batches over its leader epoch checkpoint.
+    pub(super) fn recover(&mut self, cx: &mut RaftContext<'_>, controllers: usize) {
+        self.log.integrity.replicas = Some(Replicas::of(controllers));
+        self.open(cx);
+    }
+
+    pub(super) fn last_segment(&self) -> FilePath {
+        let bases = self
+            .log
+            .probe()
+            .segments
+            .into_iter()
+            .map(|segment| segment.0);
+        let base = bases
+            .filter(|base| *base < self.log.end())
+            .max()
+            .unwrap_or(0);
+        self.log.dir().join(&format!("{base:020}.log"))
     }
 
     /// From here on the metadata is in memory, and a snapshot can stand in for a corrupt batch.

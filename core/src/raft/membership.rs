@@ -33,7 +33,7 @@ pub(crate) struct PeerSettings {
     pub(crate) snapshot_chunk_bytes: Option<u32>,
     /// An entry of the log directory that shows it has been part of a cluster. Such a node never helps to bootstrap one.
     pub(crate) cluster_data: Option<String>,
-    /// A corrupt log was set aside, which explains an empty one.
+    /// A corrupt log was set aside, which explains an empty one. Until it has fetched the voters, this node is no candidate.
     pub(crate) was_reset: bool,
 }
 

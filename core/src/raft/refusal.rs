@@ -30,12 +30,13 @@ pub(super) enum Refusal {
     StateMissing { path: FilePath },
 
     #[error(
-        "{path} has epoch {state} but the metadata log has epoch {log}: one is from an older copy of the disk; restore both \
-         from the same backup"
+        "{path} has epoch {state} but the metadata log has epoch {log}: {segment} is corrupt, or one is from an older \
+         copy of the disk; restore both from the same backup"
     )]
     StateBehind {
         path: FilePath,
         state: Epoch,
+        segment: FilePath,
         log: Epoch,
     },
 
@@ -111,7 +112,7 @@ pub(super) enum Refusal {
 
     #[error(
         "the metadata log starts at offset {log_start} but the latest snapshot ends at {snapshot}: records between \
-         them are missing, restore them from a backup"
+         them are missing, restore them from a backup; the first segment is __cluster_metadata-0/{log_start:020}.log"
     )]
     Hole { snapshot: Offset, log_start: Offset },
 

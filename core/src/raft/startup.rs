@@ -264,7 +264,8 @@ impl Raft {
         let start = snapshot.filter(|_| !has_segments).unwrap_or(0);
         let owner = self.local.owner;
         self.log = MetadataLog::new(&self.config, self.folder.clone(), owner, (start, synced));
-        self.log.open(cx);
+        let controllers = self.config.voters.len().max(1) + self.peers.bootstrap_servers.len();
+        self.log.recover(cx, controllers);
         Ok(())
     }
 
@@ -367,28 +368,10 @@ impl Raft {
         if is_empty {
             self.check_may_be_empty()?;
         } else {
-            self.check_state(state, log_epoch)?;
+            check_state(self, state, log_epoch)?;
         }
         self.check_identity(state.and_then(|state| state.voted))?;
         self.begin(cx, state.unwrap_or_default())
-    }
-
-    fn check_state(&self, state: Option<ElectionState>, log: Epoch) -> Result<(), Refusal> {
-        let path = self.state_path();
-        let Some(state) = state else {
-            return Err(Refusal::StateMissing { path });
-        };
-        if state.epoch < log {
-            return Err(Refusal::StateBehind {
-                path,
-                state: state.epoch,
-                log,
-            });
-        }
-        if !self.has_voters {
-            return Err(Refusal::NoVoters);
-        }
-        Ok(())
     }
 
     /// The loading is over: this replica takes its place in the quorum.
@@ -425,4 +408,23 @@ fn snapshots_among(entries: &[DirEntry]) -> Vec<(SnapshotId, u64)> {
         .collect();
     found.sort_unstable();
     found
+}
+
+fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<(), Refusal> {
+    let path = raft.state_path();
+    let Some(state) = state else {
+        return Err(Refusal::StateMissing { path });
+    };
+    if state.epoch < log {
+        return Err(Refusal::StateBehind {
+            path,
+            state: state.epoch,
+            segment: raft.log.last_segment(),
+            log,
+        });
+    }
+    if !raft.has_voters {
+        return Err(Refusal::NoVoters);
+    }
+    Ok(())
 }

@@ -67,8 +67,20 @@ pub fn salvage_metadata(
         image,
         now,
     };
+    let set_aside = node
+        .entries
+        .iter()
+        .find(|name| names::is_corrupt_metadata_log(name));
+    if let Some(name) = set_aside.filter(|_| node.log.records.is_empty()) {
+        let advice = format!(
+            "it is empty, because the corrupt log was set aside; to salvage that one, move {name} in its place"
+        );
+        return Err(directory::failure(&dir, &advice));
+    }
     let adopted = if lost > 0 {
-        node.adopt_partitions(perform)?
+        let adopted = node.adopt_partitions(perform)?;
+        node.suspend_retention()?;
+        adopted
     } else {
         PartitionList::new()
     };
@@ -78,7 +90,10 @@ pub fn salvage_metadata(
         0 => "No fsynced metadata record is known to be lost.".to_owned(),
         count => format!("{count} metadata records are lost. Review topics, configs, users and ACLs before clients connect: a deleted one may exist again."),
     });
-    plan.list("These partitions are taken from their directories. A topic that was lost gets default configs and unlimited retention:", &adopted);
+    if lost > 0 {
+        plan.report.push("Every topic gets retention.ms=-1 and retention.bytes=-1, since a lost record may have raised them.".to_owned());
+    }
+    plan.list("These partitions had no record. They get a replica on every broker, and are empty if none has their directory:", &adopted);
 
     // An interrupted run finds the forced snapshot, and skips the batches that it replaces.
     files.retain(|name, _| {
@@ -165,7 +180,7 @@ impl StoppedNode {
             let epochs =
                 parse_epochs(&directory::read(perform, &dir.join(EPOCH_FILE))?).unwrap_or_default();
             for partition_id in count..=name.partition {
-                let record = self.local_partition(
+                let record = self.partition_on_all_brokers(
                     topic_id,
                     partition_id,
                     epochs.last().map_or(Epoch(0), |it| it.0),
@@ -180,7 +195,22 @@ impl StoppedNode {
         Ok(adopted)
     }
 
-    /// The topic's configs are unknown, so it gets ones that delete nothing.
+    fn suspend_retention(&mut self) -> Result<(), RecoverError> {
+        let unlimited = |name: &str| {
+            ["retention.ms", "retention.bytes"]
+                .map(|key| config(ConfigResource::topic(name), key, "-1"))
+        };
+        let records: Vec<Record> = self
+            .image
+            .topics()
+            .flat_map(|topic| unlimited(topic.name().as_str()))
+            .collect();
+        records
+            .iter()
+            .try_for_each(|record| replay(&mut self.image, record))
+    }
+
+    /// The topic's configs are unknown, so it is compacted only if it is a coordinator's.
     fn adopt_topic(&mut self, name: &str, topic_id: Uuid) -> Result<(), RecoverError> {
         let predecessor = self
             .image
@@ -191,34 +221,36 @@ impl StoppedNode {
         } else {
             "delete"
         };
-        let configs = [
-            ("cleanup.policy", policy),
-            ("retention.ms", "-1"),
-            ("retention.bytes", "-1"),
-        ];
-        let configs = configs.map(|(key, value)| config(ConfigResource::topic(name), key, value));
+        let policy = config(ConfigResource::topic(name), "cleanup.policy", policy);
         let topic = TopicV1 {
             topic_id,
             name: name.to_owned(),
         }
         .into();
-        let mut records = predecessor.into_iter().chain([topic]).chain(configs);
+        let mut records = predecessor.into_iter().chain([topic, policy]);
         records.try_for_each(|record| replay(&mut self.image, &record))
     }
 
-    fn local_partition(
+    /// A broker that is left out would remove its replica, which may be the longest.
+    fn partition_on_all_brokers(
         &self,
         topic_id: Uuid,
         partition_id: i32,
         leader_epoch: Epoch,
     ) -> PartitionV1 {
         let leader = self.meta.node_id;
+        let others = self.image.brokers().iter().filter(|(id, _)| **id != leader);
+        let others = others.filter_map(|(id, broker)| Some((*id, *broker.log_dirs.first()?)));
+        let (replicas, directories): (Vec<_>, Vec<_>) = [(leader, self.meta.directory_id)]
+            .into_iter()
+            .chain(others)
+            .unzip();
         PartitionV1 {
             topic_id,
             partition_id,
-            replicas: vec![leader],
-            directories: vec![self.meta.directory_id],
-            isr: vec![leader],
+            isr: replicas.clone(),
+            replicas,
+            directories,
             elr: Vec::new(),
             last_known_elr: Vec::new(),
             removing_replicas: Vec::new(),

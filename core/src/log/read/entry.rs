@@ -4,13 +4,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Finding, Next, Reader, ScrubStep, Source, Walker};
+use super::{Finding, Job, Next, Reader, ScrubStep, Source, Walker};
 use crate::{
     event::OfflineReason,
     ids::Offset,
     log::{
-        Log, LogContext, LogState, LookupOutcome, LookupTarget, ReadError, ReadId, ReadOutcome,
-        ReadRequest, side_files::Failure,
+        Log, LogContext, LogEvent, LogState, LookupOutcome, LookupTarget, ReadError, ReadId,
+        ReadOutcome, ReadRequest, side_files::Failure,
     },
     storage::{Completion, OpResult},
     time::Instant,
@@ -166,7 +166,17 @@ fn follow_up(log: &mut Log, cx: &mut LogContext<'_>, next: Next) {
             let (reader, mut src) = log.source(cx);
             src.env
                 .report_corrupt(file, "replicas get a snapshot instead");
-            reader.fail_jobs(src.env.events, ReadError::Unreadable);
+            // The other reads may be past the corrupt batch, and are retried.
+            let offsets = reader.jobs.iter().filter_map(|(key, job)| match job {
+                Job::Fetch(fetch, _) => Some((fetch.request.offset, *key, fetch.request.id)),
+                Job::Lookup(..) | Job::Rebuild(_) | Job::MaxTimestamp(_) => None,
+            });
+            if let Some((_, key, id)) = offsets.min_by_key(|it| it.0) {
+                reader.jobs.remove(&key);
+                let result = Err(ReadError::Unreadable);
+                src.env.events.push(LogEvent::ReadDone { id, result });
+            }
+            reader.fail_jobs(src.env.events, ReadError::Offline);
         }
         Next::Verified { has_wrong_epoch } => log.on_boundary_read(cx, has_wrong_epoch),
         Next::GoOffline(failure) => log.go_offline(cx, failure),

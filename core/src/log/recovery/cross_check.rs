@@ -73,11 +73,7 @@ impl CrossCheck {
 impl Recovery {
     /// Followers delete everything below their leader's log start offset, so it needs a checksum or two witnesses.
     pub(super) fn check_start(&mut self, w: &mut Writer<'_>) {
-        let (Some(witness), Some(first), true) = (
-            self.check.start(),
-            self.plan.segments.first(),
-            self.hint.shared_name,
-        ) else {
+        let (Some(first), true) = (self.plan.segments.first(), self.hint.shared_name) else {
             return;
         };
         let hinted = self.hint.log_start;
@@ -86,10 +82,17 @@ impl Recovery {
         if !w.env.integrity.is_start_unverified && !may_lack_entry {
             return;
         }
-        let start = if self.check.has_checksum {
-            witness
-        } else {
-            witness.min(hinted)
+        let start = match self.check.start() {
+            Some(witness) if self.check.has_checksum => witness,
+            Some(witness) => witness.min(hinted),
+            // A log without records has no epochs, and starts where it ends.
+            None => self
+                .plan
+                .segments
+                .iter()
+                .map(|it| it.base)
+                .fold(self.flushed, Offset::max)
+                .min(hinted),
         };
         // Deleted segments are a witness too.
         let start = start.max(first.base.min(hinted));

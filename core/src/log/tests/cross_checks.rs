@@ -9,6 +9,7 @@ use crate::{
     log::{
         Integrity, OpenHint, Replicas,
         checkpoint::{parse_offsets, with_checksum},
+        recorded_start,
     },
 };
 
@@ -64,6 +65,54 @@ fn unverified_log_start_offset_deletes_nothing() {
         for log_start in [4, 5, 44, 400] {
             let host = open(disk.clone(), OpenHint { log_start, ..hint }, integrity);
             assert_eq!((host.log.start(), host.log.end()), (4, 80), "{log_start}");
+        }
+    }
+}
+
+#[test]
+fn unverified_log_start_offset_stays_inside_a_log_without_epochs() {
+    let integrity = Integrity {
+        is_start_unverified: true,
+        ..Integrity::default()
+    };
+    let (mut disk, mut hint) = stopped(integrity);
+    disk.overwrite(
+        &dir().join("leader-epoch-checkpoint"),
+        Some(b"0\n0\n".to_vec()),
+    );
+    hint.log_start = 90;
+    let host = open(disk, hint, integrity);
+    assert_eq!((host.log.start(), host.log.end()), (80, 80));
+}
+
+#[test]
+fn no_power_loss_lowers_a_recorded_log_start_offset_at_level_4() {
+    let integrity = Integrity {
+        is_start_unverified: true,
+        replicas: Some(Replicas::One),
+        ..Integrity::default()
+    };
+    let (disk, hint) = stopped(integrity);
+    for budget in 0.. {
+        let mut host = open(disk.clone(), hint, integrity);
+        host.budget = budget;
+        host.with(|log, cx| log.delete_before(cx, 45, StartReason::DeleteRecords));
+        let is_done = host.run();
+        let recorded = recorded_start(&host.log);
+        host.disk.crash(Keep::None);
+        let crashed = OpenHint {
+            clean: false,
+            log_start: 45,
+            ..hint
+        };
+        let host = open(host.disk, crashed, integrity);
+        assert!(
+            host.log.is_open() && host.log.start() >= recorded,
+            "{budget}"
+        );
+        if is_done {
+            assert_eq!(recorded, 45);
+            break;
         }
     }
 }

@@ -105,7 +105,7 @@ fn segment_that_was_read_before_does_not_lead_a_reader_past_the_gap() {
     let mut host = Host::opened(without(&disk, bases[1]), compacted(), hint);
     for _ in 0..2 {
         let request = host.request(0);
-        assert!(host.read(request).unwrap().next_offset <= bases[1]);
+        assert!(!host.read(request).is_ok_and(|it| it.next_offset > bases[1]));
     }
     assert!(host.read_all().is_err() && is_missing(&host));
 }

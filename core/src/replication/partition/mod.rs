@@ -476,7 +476,8 @@ impl Partition {
                     self.log.close(log);
                 }
             }
-            LogEvent::StartMoved { .. } | LogEvent::EpochRecorded { .. } => {}
+            LogEvent::EpochRecorded { .. } => effects.moved |= self.log.start() > 0,
+            LogEvent::StartMoved { .. } => {}
         }
     }
 
