@@ -103,8 +103,8 @@ impl MetadataLogs {
         {
             log.read(disk);
         }
-        if let (NodeChange::Wiped | NodeChange::Restored { .. }, Some(log)) =
-            (change, self.logs.get_mut(&node))
+        if let Some(log) = self.logs.get_mut(&node)
+            && (change.resets_voter() || matches!(change, NodeChange::Restored { .. }))
         {
             log.snapshot_end = 0;
         }

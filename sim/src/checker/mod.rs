@@ -195,6 +195,12 @@ pub enum NodeChange<'a> {
 }
 
 impl NodeChange<'_> {
+    /// Whether the node returns with an empty metadata log and a new directory id.
+    pub(crate) fn resets_voter(&self) -> bool {
+        matches!(self, Self::Wiped)
+            || matches!(self, Self::Damaged(done) if done.path == crate::ghost::METADATA_FOLDER)
+    }
+
     /// Whether the process is gone after it.
     #[must_use]
     pub const fn ends_process(&self) -> bool {

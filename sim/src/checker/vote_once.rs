@@ -73,11 +73,9 @@ impl Checker for VoteOnce {
                     );
                 }
             }
-            Seen::Node {
-                node,
-                change: NodeChange::Wiped | NodeChange::Restored { .. },
-                ..
-            } => {
+            Seen::Node { node, change, .. }
+                if change.resets_voter() || matches!(change, NodeChange::Restored { .. }) =>
+            {
                 self.nodes.remove(node);
                 self.open.clear();
             }

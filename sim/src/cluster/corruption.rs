@@ -21,7 +21,7 @@ fn is_read_in_full(disk: &Disk) -> bool {
         .any(|name| name.ends_with(".checkpoint"))
 }
 
-/// A node has the checksums of feature level 5 once it has written this file.
+/// A node has the checksums of feature level 5 once it has written this file. Before, only plain segments are fully protected.
 fn has_identity_backup(disk: &Disk) -> bool {
     let backup = disk
         .files()
@@ -46,7 +46,7 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
         && !model.expects_voter_removals()
         && !model.starts_with_one_voter();
     if resets_voter && !(is_replaceable && is_read_in_full(disk))
-        || is_field && !has_identity_backup(disk)
+        || is_field && !has_identity_backup(disk) && !file.matches("t0-0/0.log")
     {
         return false;
     }
@@ -63,8 +63,16 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
     }
     if resets_voter {
         cluster.disasters.drop_snapshot(node);
-        cluster.node_changed(node, NodeChange::Wiped);
+        let path = METADATA.to_owned();
+        cluster.node_changed(node, NodeChange::Damaged(&DamageDone { path, at: 0 }));
     }
     cluster.node_changed(node, NodeChange::Damaged(&done));
+    if resets_voter || is_field && !done.path.contains('/') {
+        cluster
+            .jury
+            .ghost_mut()
+            .health
+            .expect_repair(node, &[METADATA, &done.path]);
+    }
     true
 }

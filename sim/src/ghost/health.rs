@@ -165,6 +165,13 @@ impl Health {
         }
     }
 
+    /// The node must repair these corrupt files by itself, so they do not excuse its exit.
+    pub(crate) fn expect_repair(&mut self, node: usize, paths: &[&str]) {
+        self.of_mut(node)
+            .corrupted
+            .retain(|path| !paths.contains(&path.as_str()));
+    }
+
     pub(crate) fn see_fault(&mut self, at: SimTime, fault: &Fault) {
         match *fault {
             Fault::Pause { node, for_ms }

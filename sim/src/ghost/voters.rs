@@ -80,7 +80,7 @@ impl VoterHistory {
             self.away.remove(&node);
         }
         let replica = self.replicas.entry(node).or_default();
-        if matches!(change, NodeChange::Wiped) {
+        if change.resets_voter() {
             let old = std::mem::take(replica);
             self.wiped
                 .extend(old.directory.map(|directory| (directory, old)));
