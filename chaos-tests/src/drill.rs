@@ -247,10 +247,13 @@ pub const DRILLS: &[Drill] = &[
         &["UncleanExclusion", "LeaderCompleteness", "Durability"],
     ),
     single(Planted::B170, &["CommitDurable", "AckHonest"]),
-    cluster(Planted::B171, &["RecoveryOracle", "Exemptions"]),
+    cluster(
+        Planted::B171,
+        &["StrongIsr", "RecoveryOracle", "Exemptions"],
+    ),
     cluster(
         Planted::B172,
-        &["RecoveryOracle", "LogMatching", "Exemptions"],
+        &["StrongIsr", "RecoveryOracle", "LogMatching", "Exemptions"],
     ),
     single(Planted::B180, &["ShareDelivery"]),
     single(Planted::B181, &["ShareLock"]),

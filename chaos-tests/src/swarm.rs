@@ -67,7 +67,7 @@ impl Family {
         let scenario = nemesis::with_failed_disk(scenario, seed);
         let scenario = nemesis::with_bad_segments(scenario, seed);
         let scenario = nemesis::with_disasters(scenario, seed);
-        nemesis::with_rare_paths(scenario, seed)
+        nemesis::with_follow_ups(nemesis::with_rare_paths(scenario, seed), seed)
     }
 
     /// Draws the scenario of a seed without idempotent producers and groups.
@@ -77,7 +77,7 @@ impl Family {
             Self::Single => plain_single(seed, planted),
             Self::Cluster => plain_cluster(seed, planted),
         };
-        let scenario = nemesis::with_journal(scenario, seed);
+        let scenario = nemesis::with_journal(scenario, seed).strict();
         // Clusters run on the previous formats until their operator finalizes the upgrade.
         if seed % 8 == 7 {
             return scenario.property("seedlog.initial.metadata.version", "4");

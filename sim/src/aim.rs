@@ -62,6 +62,7 @@ impl Fault {
             | Self::AtStep(..)
             | Self::AtAcknowledgement(..)
             | Self::AtRare { .. }
+            | Self::After(..)
             | Self::SmallLimits { .. }
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }

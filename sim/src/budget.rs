@@ -79,6 +79,7 @@ impl Budget {
             | Fault::AtStep(..)
             | Fault::AtAcknowledgement(..)
             | Fault::AtRare { .. }
+            | Fault::After(..)
             | Fault::SmallLimits { .. }
             | Fault::BatchCompletions { .. }
             | Fault::Audit { .. }

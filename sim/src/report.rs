@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::{
     checker::Findings,
-    cluster::Tally,
+    cluster::{Tally, fault_budget::STRICT_RUN},
     plan::Plan,
     timeline::{Names, Timeline},
 };
@@ -93,6 +93,12 @@ impl Report {
     #[must_use]
     pub const fn is_ok(&self) -> bool {
         self.findings.failed.is_empty()
+    }
+
+    /// Whether the run was [strict](crate::scenario::Scenario::strict).
+    #[must_use]
+    pub fn is_strict(&self) -> bool {
+        self.tally.events.contains_key(STRICT_RUN)
     }
 
     /// Returns the checker that failed first.

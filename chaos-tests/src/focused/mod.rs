@@ -11,11 +11,13 @@ mod replication;
 mod sasl;
 
 use seedlog_sim::{
+    nemesis,
     random::{Stream, Streams},
     scenario::Scenario,
 };
 
 use crate::swarm::{CLUSTER_TEST, Family, TEST};
+use seedlog_core::planted::PlantedSet;
 
 const PREFIX: u64 = 0xf0c5;
 
@@ -68,6 +70,10 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x59, "cluster-access", access::cluster),
     single(0x5c, "credentials", sasl::credentials),
     cluster(0x5d, "sasl-links", sasl::links),
+    single(0x60, "dense", |_, stream| dense(Family::Single, stream)),
+    cluster(0x61, "dense-cluster", |_, stream| {
+        dense(Family::Cluster, stream)
+    }),
 ];
 
 const fn single(number: u8, name: &'static str, draw: Draw) -> Profile {
@@ -115,4 +121,9 @@ pub(crate) fn scenario(seed: u64) -> Option<Scenario> {
         brokers,
         &mut Streams::new(seed).stream("focused"),
     ))
+}
+
+fn dense(family: Family, stream: &mut Stream) -> Scenario {
+    let scenario = family.scenario(stream.below(1 << 32), PlantedSet::NONE);
+    nemesis::dense(scenario, stream)
 }

@@ -112,22 +112,6 @@ impl<C: Checker> Bench<C> {
         });
     }
 
-    /// A note that an answer caused which left the broker at some time before.
-    pub(super) fn late_note(&mut self, note: &Note, left: SimTime) {
-        let disk = self.disk.clone();
-        let cause = Some(Cause {
-            node: self.node,
-            left,
-            step: disk.step(),
-            disk: &disk,
-        });
-        self.see(&Seen::Note {
-            client: 0,
-            note,
-            cause,
-        });
-    }
-
     pub(super) const fn now(&self) -> SimTime {
         self.now
     }
@@ -258,6 +242,14 @@ impl<C: Checker> Bench<C> {
     pub(super) fn findings(&self) -> Vec<&str> {
         let failed = self.findings.failed.iter();
         failed.map(|finding| finding.seen.as_str()).collect()
+    }
+
+    pub(super) fn failed_checker(&self) -> Option<&'static str> {
+        self.findings.failed.first().map(|it| it.checker)
+    }
+
+    pub(super) fn make_strict(&mut self) {
+        self.ghost.make_strict();
     }
 
     pub(super) fn allowed(&self) -> u64 {

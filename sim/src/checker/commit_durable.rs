@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use super::{Cause, Checker, NodeChange, Seen, Verdict};
 use crate::{
     disk::{BatchMark, Disk},
-    ghost::{Ghost, METADATA_FOLDER, Write, safe_ends},
+    ghost::{Ghost, Write, safe_ends},
     history::{Acked, Acks, Note, Outcome, Place, WriteId},
-    node::{PartitionProbe, Probe},
+    node::PartitionProbe,
     places,
 };
 
@@ -18,34 +18,9 @@ use crate::{
 pub(super) struct CommitDurable {
     /// The high watermark looked at last, and whether a copy counted only when flushed.
     looked: BTreeMap<(usize, Place), (i64, bool)>,
-    /// The last high watermark that a follower took while the ISR did not count fsyncs.
-    inherited: BTreeMap<(usize, Place), i64>,
-    /// The committed end of the metadata log looked at last.
-    metadata: BTreeMap<usize, i64>,
-    /// Up to where the metadata log was durable on a majority when it was committed: disks may be replaced since.
-    agreed: i64,
-    /// The copy of the metadata log on each node's disk.
-    quorum: BTreeMap<usize, Replica>,
+
     /// The step of each node's disk when its present incarnation started.
     started: BTreeMap<usize, u64>,
-}
-
-/// A copy of the metadata log, as its disk was looked at last.
-#[derive(Clone, Copy, Debug)]
-struct Replica {
-    /// Up to where the disk holds it.
-    safe: i64,
-    /// The end that the node knew to be durable then.
-    flushed: i64,
-    /// Where it began then.
-    start: i64,
-}
-
-impl Replica {
-    fn look(&mut self, disk: &Disk) {
-        // What a snapshot took the place of is in the snapshot, which is durable before the log begins behind it.
-        self.safe = safe_ends(disk, METADATA_FOLDER).durable.max(self.start);
-    }
 }
 
 impl Checker for CommitDurable {
@@ -59,8 +34,7 @@ impl Checker for CommitDurable {
 
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
-            Seen::Probe { node, probe, disk } if !ghost.is_quorum_exempt(*node) => {
-                self.metadata(ghost, *node, probe, disk, verdict);
+            Seen::Probe { node, probe, disk } => {
                 for partition in probe.partitions.iter().filter(|_| !ghost.is_beyond(*node)) {
                     self.watermark(ghost, *node, partition, disk, verdict);
                 }
@@ -86,22 +60,13 @@ impl Checker for CommitDurable {
                     acknowledged(ghost, (*write, known), *acked, cause, verdict);
                 }
             }
-            Seen::Node { node, change, disk } => {
-                // A process may end in the middle of a step, after a sync that it has told others of.
-                if let Some(replica) = self.quorum.get_mut(node)
-                    && change.ends_process()
-                {
-                    replica.look(disk);
-                }
-                match change {
-                    NodeChange::Started => {
-                        self.forget(*node);
-                        self.started.insert(*node, disk.step());
-                    }
-                    // What a disk held when it was replaced still counts where the leader hears of it only now.
-                    NodeChange::LostPower { .. } => self.forget(*node),
-                    _ => {}
-                }
+            Seen::Node {
+                node,
+                change: NodeChange::Started,
+                disk,
+            } => {
+                self.looked.retain(|(it, _), _| it != node);
+                self.started.insert(*node, disk.step());
             }
             _ => {}
         }
@@ -109,60 +74,6 @@ impl Checker for CommitDurable {
 }
 
 impl CommitDurable {
-    fn forget(&mut self, node: usize) {
-        self.looked.retain(|(looked, _), _| *looked != node);
-        self.inherited.retain(|(it, _), _| *it != node);
-        self.metadata.remove(&node);
-    }
-
-    /// The metadata log is durable whatever the flush rule says, on a majority of the voters.
-    fn metadata(
-        &mut self,
-        ghost: &Ghost,
-        node: usize,
-        probe: &Probe,
-        disk: &Disk,
-        verdict: &mut Verdict<'_>,
-    ) {
-        let committed = probe.committed_metadata;
-        let has_moved = self.metadata.insert(node, committed) != Some(committed);
-        let flushed = probe.quorum.flushed;
-        let looked = self.quorum.get(&node).map(|replica| replica.flushed);
-        if has_moved || looked != Some(flushed) {
-            let mut replica = Replica {
-                safe: 0,
-                flushed,
-                start: probe.quorum.log_start,
-            };
-            replica.look(disk);
-            self.quorum.insert(node, replica);
-        }
-        let is_durable = |node| {
-            self.quorum
-                .get(&node)
-                .is_some_and(|replica| replica.safe >= committed)
-        };
-        if !has_moved || committed <= self.agreed {
-            return;
-        }
-        if ghost.is_held_by_majority(committed, is_durable) {
-            self.agreed = committed;
-        } else {
-            let safe: Vec<String> = self
-                .quorum
-                .iter()
-                .map(|(node, replica)| format!("{} on node {node}", replica.safe))
-                .collect();
-            verdict.fail(
-                "committed records of the metadata log are durable on a majority",
-                format!(
-                    "node {node}: committed up to {committed}, fsynced up to {}",
-                    safe.join(", ")
-                ),
-            );
-        }
-    }
-
     fn watermark(
         &mut self,
         ghost: &Ghost,
@@ -174,12 +85,12 @@ impl CommitDurable {
         let Some(place) = ghost.places().place(&probe.partition) else {
             return;
         };
-        // A follower takes over a watermark that need not rest on its own copy.
-        let follows = ghost.promise(place).copies > 1 && !probe.leads;
-        if follows && !ghost.counts_flushed(place) {
-            self.inherited.insert((node, place), probe.high_watermark);
-        }
-        if probe.offline || follows || ghost.is_corrupt_on(node, place) {
+        // AckHonest covers partitions with several replicas.
+        if probe.offline
+            || ghost.promise(place).copies > 1
+            || !probe.leads
+            || ghost.is_corrupt_on(node, place)
+        {
             return;
         }
         let now = (probe.high_watermark, probe.durable);
@@ -187,11 +98,8 @@ impl CommitDurable {
         if looked.is_some_and(|(before, _)| before == probe.high_watermark) {
             return;
         }
-        // The rule may have changed after the move, in the same step; over several copies it is in force with the next leader.
-        let was_durable = looked.is_none_or(|(_, durable)| durable)
-            && self.inherited.get(&(node, place)) != Some(&probe.high_watermark);
-        let is_alone = ghost.promise(place).copies == 1;
-        let durable = probe.durable && was_durable && (is_alone || ghost.counts_flushed(place));
+        // The rule may have changed after the move, in the same step.
+        let durable = probe.durable && looked.is_none_or(|(_, durable)| durable);
         // The broker hears of a failed fsync only after the page cache has lost the records, and writes on behind the hole.
         if !durable && ghost.has_lost_dirty_records(node, place) {
             return;
@@ -271,9 +179,8 @@ fn find(disk: &Disk, folder: &str, offset: i64) -> Option<BatchMark> {
 mod tests {
     use super::*;
     use crate::{
-        checker::bench::{Bench, REPLICATED, log, metadata, sound},
+        checker::bench::{Bench, log, sound},
         disk::Survival,
-        node::QuorumProbe,
         random::Streams,
     };
 
@@ -323,84 +230,6 @@ mod tests {
         bench.disk.lose_power(Survival::Everything, &mut stream);
         bench.probe(sound());
         assert!(bench.is_ok());
-    }
-
-    #[test]
-    fn committed_metadata_past_the_disk_is_rejected() {
-        let mut bench = Bench::new(CommitDurable::default(), true);
-        bench.committed_metadata = 1;
-        bench.probe(sound());
-        assert!(bench.rejects("committed up to 1, fsynced up to 0 on node 0"));
-    }
-
-    #[test]
-    fn sync_counts_of_a_node_that_ends_in_the_step_in_which_it_told_of_it() {
-        for is_synced in [false, true] {
-            let mut bench = Bench::of(CommitDurable::default(), REPLICATED);
-            metadata(&mut bench.disk, &[(0, 1, 0)]);
-            bench.quorum(QuorumProbe::default());
-            bench.on(1);
-            bench.quorum(QuorumProbe::default());
-            if is_synced {
-                metadata(&mut bench.disk, &[(0, 1, 0)]);
-            }
-            bench.node(NodeChange::Crashed);
-            bench.on(0);
-            bench.committed_metadata = 1;
-            bench.quorum(QuorumProbe {
-                flushed: 1,
-                ..QuorumProbe::default()
-            });
-            assert_eq!(bench.is_ok(), is_synced);
-        }
-    }
-
-    #[test]
-    fn commit_may_rest_on_a_disk_that_was_replaced_before_the_leader_heard_of_it() {
-        for held in [1, 2] {
-            let flushed = |end| QuorumProbe {
-                flushed: end,
-                ..QuorumProbe::default()
-            };
-            let mut bench = Bench::of(CommitDurable::default(), REPLICATED);
-            bench.on(1);
-            metadata(&mut bench.disk, &[(0, held, 0)]);
-            bench.quorum(flushed(held));
-            bench.node(NodeChange::Crashed);
-            bench.node(NodeChange::Wiped);
-            bench.on(0);
-            metadata(&mut bench.disk, &[(0, 2, 0)]);
-            bench.quorum(flushed(2));
-            bench.committed_metadata = 2;
-            bench.quorum(flushed(2));
-            assert_eq!(bench.is_ok(), held == 2);
-        }
-    }
-
-    #[test]
-    fn committed_metadata_stays_so_when_a_disk_that_held_it_is_replaced() {
-        let flushed = |end| QuorumProbe {
-            flushed: end,
-            ..QuorumProbe::default()
-        };
-        let mut bench = Bench::of(CommitDurable::default(), REPLICATED);
-        for node in [1, 0] {
-            bench.on(node);
-            metadata(&mut bench.disk, &[(0, 1, 0)]);
-            bench.quorum(flushed(1));
-        }
-        bench.committed_metadata = 1;
-        bench.quorum(flushed(1));
-        assert!(bench.is_ok());
-        bench.on(1);
-        bench.node(NodeChange::Wiped);
-        bench.on(0);
-        bench.node(NodeChange::Started);
-        bench.quorum(flushed(1));
-        assert!(bench.is_ok());
-        bench.committed_metadata = 2;
-        bench.quorum(flushed(1));
-        assert!(!bench.is_ok(), "of what is new a majority has to be left");
     }
 
     #[test]

@@ -11,7 +11,7 @@ use std::{
 
 use seedlog_core::ids::Epoch;
 
-use super::{Cause, Checker, NodeChange, Seen, Verdict};
+use super::{Cause, Checker, Seen, Verdict};
 use crate::{
     batch::BatchHeader,
     digest::Digest,
@@ -69,16 +69,7 @@ impl Checker for Durability {
                 cause: Some(cause),
                 ..
             } => self.acknowledge(ghost, *write, acked.base, cause),
-            Seen::Node { change, .. } => {
-                self.is_after_fault |= matches!(
-                    change,
-                    NodeChange::LostPower { .. }
-                        | NodeChange::LostDirty { .. }
-                        | NodeChange::Damaged(_)
-                        | NodeChange::Wiped
-                        | NodeChange::Restored { .. }
-                );
-            }
+            Seen::Node { change, .. } => self.is_after_fault |= change.destroys_data(),
             _ => {}
         }
     }

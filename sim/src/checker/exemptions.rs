@@ -83,13 +83,13 @@ impl Checker for Exemptions {
 }
 
 /// Returns the corrupted files of a node that a broker cannot rebuild.
-pub(super) fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
+fn corrupted(ghost: &Ghost, node: usize) -> impl Iterator<Item = &String> {
     let paths = ghost.health.of(node).corrupted.iter();
     paths.filter(|path| !is_rebuilt(path))
 }
 
 /// Returns whether a broker does without a corrupt file, which then excuses nothing.
-pub(super) fn is_rebuilt(path: &str) -> bool {
+pub(crate) fn is_rebuilt(path: &str) -> bool {
     let kinds = [
         "index",
         ".snapshot",
@@ -114,10 +114,7 @@ fn offline_cause(
     now: SimTime,
 ) -> Option<&'static str> {
     let directory = places::folder(partition);
-    let concerns = |path: &String| {
-        path.split_once('/')
-            .is_some_and(|(own, _)| own == directory)
-    };
+    let concerns = |path: &String| path.split('/').next() == Some(&directory);
     if ghost.has_lied(node) || corrupted(ghost, node).any(concerns) {
         return Some("replica offline after injected corruption");
     }
@@ -137,8 +134,10 @@ fn failed_to_replay(health: &NodeHealth, message: &str) -> bool {
 fn exit_cause(ghost: &Ghost, node: usize, verdict: &Verdict<'_>) -> Option<&'static str> {
     let health = ghost.health.of(node);
     let timeout = health.millis("initial.broker.registration.timeout.ms", 60_000);
-    // A corrupt file of a topic only takes its replica offline.
-    let is_fatal = |path: &String| !path.contains('/') || path.starts_with(METADATA_FOLDER);
+    // A corrupt file of a topic only takes its replica offline, and a metadata log that a quorum can replace is fetched again.
+    let is_fatal = |path: &String| {
+        path != METADATA_FOLDER && (!path.contains('/') || path.starts_with(METADATA_FOLDER))
+    };
     if health.has_io_error(None, verdict.at()) {
         Some("exit after an injected I/O error")
     } else if ghost.has_lied(node) || corrupted(ghost, node).any(is_fatal) {
@@ -190,22 +189,12 @@ pub(super) fn judge_mismatch(
     let places = ghost.places();
     let was_hit = |place| {
         ghost.is_corrupt_everywhere(place)
-            || cause.is_some_and(|cause| ghost.is_corrupt_on(cause.node, place))
+            || !ghost.is_strict()
+                && cause.is_some_and(|cause| ghost.is_corrupt_on(cause.node, place))
             || places.is_gone(place)
             || ghost.lost_since(place, mismatch.since).is_some()
     };
-    let has_corrupt_compacted_log = |node| {
-        ghost.has_lied(node)
-            || corrupted(ghost, node).any(|path| {
-                ["audit-", OFFSETS_TOPIC]
-                    .iter()
-                    .any(|topic| path.starts_with(topic))
-            })
-    };
-    let is_any_corrupt = (0..ghost.nodes()).any(has_corrupt_compacted_log);
-    let lossy_disks = (0..ghost.nodes())
-        .filter(|node| has_corrupt_compacted_log(*node) || ghost.health.of(*node).was_wiped)
-        .count();
+
     match mismatch.basis {
         Basis::Log(place) if was_hit(place) => {
             verdict.allow("audit of a log that lost records meanwhile")
@@ -224,7 +213,7 @@ pub(super) fn judge_mismatch(
         ),
 
         // These topics have min ISR 2, or one replica.
-        Basis::Compacted if is_any_corrupt && lossy_disks >= ghost.nodes().min(2) => {
+        Basis::Compacted if ghost.has_exceeded_one_disk() => {
             verdict.allow("audit of a log that lost records meanwhile")
         }
         Basis::Nothing | Basis::OffsetsTopic | Basis::Compacted => {

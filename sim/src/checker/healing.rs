@@ -1,5 +1,5 @@
 //! Healing: only a node that refused a connection is declared dead, an offline replica is not electable, and a corrupt replica
-//! is replaced unless it is the last one.
+//! is set aside only after another has taken over.
 
 use seedlog_core::{event::Event, ids::NodeId};
 
@@ -86,33 +86,6 @@ impl Checker for Healing {
                 }
             }
             _ => {}
-        }
-    }
-
-    fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
-        for place in ghost
-            .places()
-            .all()
-            .filter(|place| !ghost.places().is_gone(*place))
-        {
-            let Some(state) = ghost
-                .committed_state(place)
-                .filter(|it| ghost.node(it.leader).is_some())
-            else {
-                continue;
-            };
-            for node in state.replicas.iter().filter_map(|id| ghost.node(*id)) {
-                let is_running = ghost.health.of(node).running_since() < verdict.at()
-                    && !ghost.is_left_behind(node);
-                // The final read may be the first to hit corruption in an only replica.
-                if is_running && state.replicas.len() > 1 && ghost.is_offline_on(node, place) {
-                    let name = ghost.places().partition(place);
-                    verdict.fail(
-                        "an offline replica is repaired while its partition has a leader",
-                        format!("{name} on broker {}: {state:?}", node + 1),
-                    );
-                }
-            }
         }
     }
 }

@@ -60,8 +60,24 @@ impl InconsistentOffsets {
             return;
         };
         if before.value == now.value {
-            // What somebody read stays, whoever else vouches for it later.
-            if !matches!(before.voucher, Voucher::Leader(_)) {
+            if let (Voucher::Record(first), Voucher::Record(again)) = (before.voucher, now.voucher)
+            {
+                if first != again
+                    && !before.may_go(ghost, (place, offset))
+                    && !now.may_go(ghost, (place, offset))
+                {
+                    let seen = format!(
+                        "{}: {again:?} after {first:?}",
+                        ghost.places().partition(place)
+                    );
+                    verdict
+                        .named("ReadRepeat")
+                        .fail("a record keeps its timestamp and leader epoch", seen);
+                }
+            } else if !matches!(now.voucher, Voucher::Record(_))
+                && !matches!(before.voucher, Voucher::Leader(_))
+            {
+                // A late acknowledgement must not weaken what a read has established.
                 self.bound.insert((place, offset), before);
             }
             return;
@@ -107,7 +123,9 @@ impl InconsistentOffsets {
                     };
                     self.bind(ghost, (place, record.offset), now, verdict);
                 }
-                None if node.is_some_and(|node| ghost.is_corrupt_on(node, place)) => {
+                None if !ghost.is_strict()
+                    && node.is_some_and(|node| ghost.is_corrupt_on(node, place)) =>
+                {
                     verdict.allow("damaged bytes, which a reader's checksum finds");
                 }
                 None => verdict.fail(

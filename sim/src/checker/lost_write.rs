@@ -1,4 +1,4 @@
-//! lost-write: every value whose produce with acks=-1 was acknowledged is found by the final drain.
+//! lost-write, and loss-budget for `acks=1`: every acknowledged value is found by the final drain.
 
 use super::{Checker, Seen, Verdict};
 use crate::{
@@ -29,9 +29,12 @@ impl Checker for LostWrite {
 
     fn judge(&mut self, ghost: &Ghost, verdict: &mut Verdict<'_>) {
         for (id, write) in ghost.writes() {
-            if write.acks == Acks::All {
-                find(ghost, id, write, verdict);
-            }
+            let name = if write.acks == Acks::All {
+                "lost-write"
+            } else {
+                "loss-budget"
+            };
+            find(ghost, id, write, &mut verdict.named(name));
         }
     }
 }
@@ -59,7 +62,7 @@ fn is_unreadable(ghost: &Ghost, write: &Write, offset: i64) -> bool {
 }
 
 /// Looks for all values of an acknowledged write in the drain; says which are missing without an excuse.
-pub(super) fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
+fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
         return;
     };

@@ -127,12 +127,6 @@ impl MetadataLogs {
         log.batches.get(first..end).unwrap_or_default()
     }
 
-    /// Returns one past the last entry on a node's disk.
-    pub(super) fn end(&self, node: usize) -> i64 {
-        let last = self.logs.get(&node).and_then(|log| log.batches.last());
-        last.map_or(0, |held| held.last + 1)
-    }
-
     /// Returns the nodes that hold a batch durably.
     pub(super) fn holders(&self, batch: &Held) -> Vec<usize> {
         let holds = |log: &Log| {

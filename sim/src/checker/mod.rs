@@ -7,8 +7,13 @@ use std::{collections::BTreeMap, fmt};
 
 use seedlog_core::event::Event;
 
-pub(crate) use self::application::ApplicationCheckers;
 pub use self::jury::Jury;
+pub(crate) use self::{
+    application::ApplicationCheckers,
+    convergence::check_converged,
+    exemptions::is_rebuilt,
+    violation::{Check, Violation},
+};
 use crate::{
     disk::{DamageDone, Disk, Loss},
     ghost::{Ghost, LogView},
@@ -17,69 +22,44 @@ use crate::{
     time::SimTime,
 };
 
-mod ack_honest;
-mod ack_offset;
-mod alter_partition_clears;
+#[macro_use]
+mod violation;
+
+mod acknowledgements;
 mod application;
 mod availability;
 #[cfg(test)]
 mod bench;
 mod bounded_progress;
-mod comebacks;
 mod commit_durable;
-mod commit_rule;
-mod committed_agreement;
 mod config_safety;
-mod converges;
+mod convergence;
 mod duplicate;
 mod durability;
-mod election_safety;
-mod epoch_cache;
 mod exemptions;
 mod failed_disk;
-mod fit_members;
+mod fencing;
 mod healing;
-mod hw_monotonic_view;
-mod hw_sound;
 mod identity_rule;
 mod inconsistent_offsets;
 mod jury;
-mod leader_completeness;
-mod linear_read;
-mod log_matching;
+mod log_bounds;
 mod log_start;
-mod loss_budget;
 mod lost_write;
-mod match_sound;
 mod metadata_log;
-mod min_isr_commit;
-mod no_livelock;
 mod no_panic;
-mod pipeline_order;
 mod poll_order;
 mod probe_diff;
 mod produce_answered;
-mod producer_snapshots;
-mod quorum_completeness;
-mod quorum_superset;
-mod read_repeat;
-mod real_time_order;
+mod raft;
 mod recovery_oracle;
-mod redundancy;
 mod rejoin;
-mod replay_equal;
-mod replica_moves;
+mod replicas;
 mod snapshot_content;
 mod snapshot_log;
-mod stable_leader;
-mod strong_isr;
 #[cfg(test)]
 mod tests;
-mod trunc_below_hw;
-mod trunc_converges;
-mod unclean_exclusion;
 mod vote_once;
-mod zombie_controller;
 
 /// A stretch of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -201,6 +181,17 @@ impl NodeChange<'_> {
             || matches!(self, Self::Damaged(done) if done.path == crate::ghost::METADATA_FOLDER)
     }
 
+    const fn destroys_data(&self) -> bool {
+        matches!(
+            self,
+            Self::LostPower { .. }
+                | Self::LostDirty { .. }
+                | Self::Damaged(_)
+                | Self::Wiped
+                | Self::Restored { .. }
+        )
+    }
+
     /// Whether the process is gone after it.
     #[must_use]
     pub const fn ends_process(&self) -> bool {
@@ -312,6 +303,17 @@ impl<'a> Verdict<'a> {
         self.findings.failed.push(finding);
     }
 
+    pub(crate) fn check(&mut self, result: Check) {
+        if let Err(it) = result {
+            self.named(it.checker).fail(it.guarantee, it.seen);
+        }
+    }
+
+    /// Reports under another name than the checker's own.
+    const fn named(&mut self, checker: &'static str) -> Verdict<'_> {
+        Verdict::new(checker, self.moment, self.findings)
+    }
+
     /// The guarantee could not be checked and no fault explains why. This fails the run.
     pub fn unknown(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
         let finding = self.finding(promised.into(), seen.into());
@@ -356,62 +358,30 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         // Whose data it is decides what all others say of it.
         Box::<identity_rule::IdentityRule>::default(),
         Box::<commit_durable::CommitDurable>::default(),
-        Box::<hw_sound::HwSound>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
         Box::new(log_start::LogStart),
         Box::<durability::Durability>::default(),
         Box::<availability::Availability>::default(),
         Box::new(exemptions::Exemptions),
         Box::new(healing::Healing::default()),
-        Box::<pipeline_order::PipelineOrder>::default(),
+        Box::<acknowledgements::Acknowledgements>::default(),
         Box::<bounded_progress::BoundedProgress>::default(),
         Box::<failed_disk::FailedDisk>::default(),
-        Box::<epoch_cache::EpochCache>::default(),
-        Box::<producer_snapshots::ProducerSnapshots>::default(),
-        Box::<election_safety::ElectionSafety>::default(),
+        Box::<fencing::Fencing>::default(),
         Box::<vote_once::VoteOnce>::default(),
-        Box::<quorum_completeness::QuorumCompleteness>::default(),
-        Box::<commit_rule::CommitRule>::default(),
-        Box::<match_sound::MatchSound>::default(),
-        Box::<replay_equal::ReplayEqual>::default(),
+        Box::<raft::RaftSafety>::default(),
         Box::<snapshot_log::SnapshotLog>::default(),
         Box::<snapshot_content::SnapshotContent>::default(),
         Box::<config_safety::ConfigSafety>::default(),
-        Box::<zombie_controller::ZombieController>::default(),
-        Box::<unclean_exclusion::UncleanExclusion>::default(),
-        Box::<fit_members::FitMembers>::default(),
-        Box::<replica_moves::ReplicaMoves>::default(),
-        Box::new(redundancy::Redundancy),
-        Box::<leader_completeness::LeaderCompleteness>::default(),
-        Box::<trunc_below_hw::TruncBelowHw>::default(),
-        Box::new(log_matching::LogMatching),
-        Box::<committed_agreement::CommittedAgreement>::default(),
-        Box::<min_isr_commit::MinIsrCommit>::default(),
-        Box::<quorum_superset::QuorumSuperset>::default(),
-        Box::<strong_isr::StrongIsr>::default(),
-        Box::<ack_honest::AckHonest>::default(),
-        Box::<trunc_converges::TruncConverges>::default(),
-        Box::<stable_leader::StableLeader>::default(),
-        Box::<no_livelock::NoLivelock>::default(),
+        Box::<replicas::Replicas>::default(),
         Box::<inconsistent_offsets::InconsistentOffsets>::default(),
-        Box::<ack_offset::AckOffset>::default(),
-        Box::<hw_monotonic_view::HwMonotonicView>::default(),
-        Box::<linear_read::LinearRead>::default(),
-        Box::<read_repeat::ReadRepeat>::default(),
-        Box::<poll_order::PollSkip>::default(),
-        Box::<poll_order::NonmonotonicPoll>::default(),
+        Box::<log_bounds::LogBounds>::default(),
+        Box::<poll_order::PollOrder>::default(),
         // A node that is not there answers nothing: the cause is told first.
         Box::<rejoin::Rejoin>::default(),
-        Box::new(converges::LeaderElected),
-        Box::new(converges::MetadataConverges),
-        Box::<converges::CommitReachesEnd>::default(),
-        Box::<alter_partition_clears::AlterPartitionClears>::default(),
-        Box::<converges::IsrRegrow>::default(),
-        Box::<converges::HwProgress>::default(),
+        Box::<convergence::Convergence>::default(),
         Box::<produce_answered::ProduceAnswered>::default(),
-        Box::new(real_time_order::RealTimeOrder),
         Box::new(lost_write::LostWrite),
-        Box::new(loss_budget::LossBudget),
         Box::new(duplicate::Duplicate),
     ]
 }

@@ -18,7 +18,7 @@ impl Checker for NoPanic {
                 node,
                 change: NodeChange::Panicked(message),
                 ..
-            } => verdict.fail(
+            } => verdict.named(name_of(message)).fail(
                 "no input makes a broker panic or spin",
                 format!("node {node}: {message:?}"),
             ),
@@ -33,6 +33,15 @@ impl Checker for NoPanic {
             _ => {}
         }
     }
+}
+
+/// The core's assertions of these invariants name them in their message.
+fn name_of(message: &str) -> &'static str {
+    let names = ["HWSound", "MinIsrCommit", "EpochCache", "ProducerSnapshots"];
+    names
+        .into_iter()
+        .find(|name| message.contains(&format!("{name}: ")))
+        .unwrap_or("NoPanic")
 }
 
 #[cfg(test)]

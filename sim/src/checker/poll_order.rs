@@ -1,185 +1,100 @@
-//! poll-skip and nonmonotonic-poll: a reader that nobody tells to seek goes on where its last answer ended.
+//! A consumer neither skips nor rewinds.
 //!
-//! One that is told that its position is out of range begins anew at the log start (`auto.offset.reset=earliest`). That is right where
-//! its position was deleted or lost with leave. A leader that does not know that it was deposed may say so too (KIP-320); a follower
-//! that lags may not, though old clients believe whoever says it (KIP-392).
+//! It resets to the log start on OFFSET_OUT_OF_RANGE. That is right if its position was deleted or lost. As in Kafka, a deposed
+//! leader may say so too (KIP-320), but not a follower that lags (KIP-392).
 
 use std::collections::BTreeMap;
 
-use super::{Cause, Checker, Phase, Seen, Verdict, linear_read::is_deposed};
+use super::{Check, Checker, Phase, Seen, Verdict, log_bounds::is_deposed};
 use crate::{
     batch::SeenRecord,
     ghost::Ghost,
     history::{Note, Place},
-    time::SimTime,
 };
 
-/// poll-skip: no record is left out between two polls.
 #[derive(Debug, Default)]
-pub(super) struct PollSkip {
-    polls: Polls,
-}
-
-/// nonmonotonic-poll: no record is read again.
-#[derive(Debug, Default)]
-pub(super) struct NonmonotonicPoll {
-    polls: Polls,
-}
-
-/// Where each reader goes on.
-#[derive(Debug, Default)]
-struct Polls {
-    next: BTreeMap<(usize, Place), i64>,
-    /// The highest log start that anybody was told.
+pub(super) struct PollOrder {
+    positions: BTreeMap<(usize, Place), i64>,
+    /// The highest log start offset that any client was told.
     starts: BTreeMap<Place, i64>,
-    /// The last record that each reader got, and when it left the broker.
-    last: BTreeMap<(usize, Place), (SeenRecord, SimTime)>,
 }
 
-/// A reader went on elsewhere than where it stood.
-#[derive(Clone, Copy, Debug)]
-struct Jump {
-    client: usize,
-    place: Place,
-    stood: i64,
-    went: i64,
-}
-
-impl Checker for PollSkip {
+impl Checker for PollOrder {
     fn name(&self) -> &'static str {
         "poll-skip"
     }
 
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
-        let jump = self.polls.see(ghost, seen, verdict);
-        if let Some(jump) = jump.filter(|jump| jump.went > jump.stood) {
-            let promised = "a reader skips no record that is there";
-            verdict.fail(promised, jump.describe(ghost));
-        }
-    }
-}
-
-impl Checker for NonmonotonicPoll {
-    fn name(&self) -> &'static str {
-        "nonmonotonic-poll"
-    }
-
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
-        let jump = self.polls.see(ghost, seen, verdict);
-        if let Some(jump) = jump.filter(|jump| jump.went < jump.stood) {
-            let promised = "a reader does not go back unless what it read is gone";
-            verdict.fail(promised, jump.describe(ghost));
-        }
-    }
-}
-
-impl Jump {
-    fn describe(&self, ghost: &Ghost) -> String {
-        let partition = ghost.places().partition(self.place);
-        format!(
-            "client {} stood at {} of {partition} and went on at {}",
-            self.client, self.stood, self.went
-        )
-    }
-}
-
-impl Polls {
-    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) -> Option<Jump> {
-        // Readers of the drain seek.
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Note {
             client,
             note,
             cause,
-        } = seen
+        } = *seen
         else {
-            return None;
+            return;
         };
-        if ghost.phase().0 == Phase::Drain {
-            return None;
-        }
-        match note {
+        match *note {
+            // The readers of the drain seek.
+            _ if model.phase().0 == Phase::Drain => {}
             Note::Bounds {
                 place,
                 start: Some(start),
                 ..
             } => {
-                let highest = self.starts.entry(*place).or_default();
-                *highest = (*highest).max(*start);
-                None
+                let highest = self.starts.entry(place).or_default();
+                *highest = start.max(*highest);
             }
-            Note::Reset { place, at } => {
-                let last = self.last.remove(&(*client, *place));
-                if is_right(ghost, *place, (*at, last), cause.as_ref(), verdict) {
-                    self.next.remove(&(*client, *place));
-                }
-                None
+            Note::Reset { place, at } if at < model.start(place) || model.is_lossy(place) => {
+                self.positions.remove(&(client, place));
+            }
+            Note::Reset { place, .. } if cause.is_some_and(|it| is_deposed(model, place, &it)) => {
+                verdict.allow(
+                    "reader sent to the log start by a leader that did not know it was deposed",
+                );
+                self.positions.remove(&(client, place));
             }
             Note::Polled {
                 place,
                 from,
-                records,
+                ref records,
                 ..
-            } => {
-                if let Some(record) = records.last() {
-                    let left = cause.map_or(verdict.at(), |cause| cause.left);
-                    self.last.insert((*client, *place), (*record, left));
-                }
-                let next = records.last().map_or(*from, |record| record.offset + 1);
-                // The reader passes a corrupt batch, whose end is unknown. inconsistent-offsets judges the corruption.
-                let stood = if records.last().is_some_and(|record| record.value.is_none()) {
-                    self.next.remove(&(*client, *place))
-                } else {
-                    self.next.insert((*client, *place), next)
-                }?;
-                let told = self.starts.get(place).copied().unwrap_or_default();
-                let start = told.max(ghost.start(*place));
-                let jumps = *from < stood || *from > stood.max(start);
-                jumps.then_some(Jump {
-                    client: *client,
-                    place: *place,
-                    stood,
-                    went: *from,
-                })
-            }
-            _ => None,
+            } => verdict.check(self.check(model, (client, place), from, records)),
+            _ => {}
         }
     }
 }
 
-/// Whether a reader that stood somewhere had to be told that this is out of range.
-fn is_right(
-    ghost: &Ghost,
-    place: Place,
-    (at, last): (i64, Option<(SeenRecord, SimTime)>),
-    cause: Option<&Cause<'_>>,
-    verdict: &mut Verdict<'_>,
-) -> bool {
-    // A loss explains a reset only if it took the record before the position.
-    let is_lost = last.is_none_or(|(record, read)| {
-        ghost
-            .excuse_of_record(
-                place,
-                &SeenRecord {
-                    offset: at - 1,
-                    ..record
-                },
-                read,
-            )
-            .is_some()
-    });
-    let lost = ghost.lost_since(place, SimTime::START).filter(|_| is_lost);
-    if at < ghost.start(place)
-        || lost.is_some_and(|lost| lost < at)
-        || ghost.is_corrupt_everywhere(place)
-        || ghost.is_beyond_any()
-    {
-        return true;
+impl PollOrder {
+    fn check(
+        &mut self,
+        model: &Ghost,
+        (client, place): (usize, Place),
+        from: i64,
+        records: &[SeenRecord],
+    ) -> Check {
+        let position = match records.last() {
+            // The end of a corrupt batch is unknown. inconsistent-offsets judges the corruption.
+            Some(last) if last.value.is_none() => self.positions.remove(&(client, place)),
+            last => self
+                .positions
+                .insert((client, place), last.map_or(from, |it| it.offset + 1)),
+        };
+        let position = position.unwrap_or(from);
+        let start = self
+            .starts
+            .get(&place)
+            .copied()
+            .unwrap_or(0)
+            .max(model.start(place));
+        let name = if from < position {
+            "nonmonotonic-poll"
+        } else {
+            "poll-skip"
+        };
+        ensure!((position..=position.max(start)).contains(&from), name: "a consumer neither skips nor rewinds",
+            "client {client} stood at {position} of {} and went on at {from}", model.places().partition(place));
+        Ok(())
     }
-    let is_deposed = cause.is_some_and(|cause| is_deposed(ghost, place, cause));
-    if is_deposed {
-        verdict.allow("reader sent to the log start by a leader that did not know it was deposed");
-    }
-    is_deposed
 }
 
 #[cfg(test)]
@@ -199,7 +114,7 @@ mod tests {
 
     #[test]
     fn poll_that_goes_on_where_the_last_one_ended_is_accepted() {
-        let mut bench = Bench::new(PollSkip::default(), true);
+        let mut bench = Bench::new(PollOrder::default(), true);
         bench.read(0, &[1, 2]);
         bench.read(2, &[]);
         bench.read(2, &[3]);
@@ -210,7 +125,7 @@ mod tests {
 
     #[test]
     fn poll_after_a_corrupt_batch_may_start_at_its_end() {
-        let mut bench = Bench::new(PollSkip::default(), true);
+        let mut bench = Bench::new(PollOrder::default(), true);
         let mut records = records(0, &[1, 2]);
         records[1].value = None;
         bench.note(Note::Polled {
@@ -229,7 +144,7 @@ mod tests {
 
     #[test]
     fn skipping_what_was_deleted_is_accepted() {
-        let mut bench = Bench::new(PollSkip::default(), true);
+        let mut bench = Bench::new(PollOrder::default(), true);
         bench.read(0, &[1, 2]);
         bench.note(Note::Bounds {
             place: Place(0),
@@ -243,7 +158,7 @@ mod tests {
 
     #[test]
     fn reader_sent_back_by_a_replica_that_lags_is_rejected() {
-        let mut bench = Bench::new(NonmonotonicPoll::default(), true);
+        let mut bench = Bench::new(PollOrder::default(), true);
         bench.read(0, &[1, 2]);
         bench.caused_note(RESET, Some(0));
         bench.read(0, &[1]);
@@ -253,7 +168,7 @@ mod tests {
     #[test]
     fn reader_sent_back_by_a_leader_that_was_deposed_is_accepted_and_counted() {
         for epoch in [0, 1] {
-            let mut bench = Bench::of(NonmonotonicPoll::default(), REPLICATED);
+            let mut bench = Bench::of(PollOrder::default(), REPLICATED);
             bench.probe(sound());
             bench.on(1);
             bench.probe(PartitionProbe {

@@ -167,7 +167,10 @@ impl RecoveryOracle {
                     .opened_past(node, place)
                     .is_some_and(|from| mark.last >= from)
             {
-                verdict.allow(past_mark(model, place));
+                // With other replicas the record is fetched again, and lost-write demands it.
+                if model.promise(place).copies == 1 {
+                    verdict.allow(past_mark(model, place));
+                }
                 return;
             }
             if cut || (!there.contains(&mark.digest) && !is_corrupt) {

@@ -1,8 +1,8 @@
 //! Corrupts a file of a node, and tells the checkers which data that puts at risk.
 
-use super::Cluster;
+use super::{Cluster, fault_budget::may_corrupt};
 use crate::{
-    checker::NodeChange,
+    checker::{NodeChange, is_rebuilt},
     disk::{Damage, DamageDone, Disk},
     glob::Glob,
 };
@@ -36,6 +36,9 @@ const METADATA: &str = "__cluster_metadata-0";
 
 /// Returns false if no file matches, or if the fault would exceed the budget.
 pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: &Glob) -> bool {
+    if !is_rebuilt(&file.to_string()) && !may_corrupt(cluster, node) {
+        return false;
+    }
     let model = cluster.jury.ghost();
     let disk = &mut cluster.hosts[node].device.disk;
     let is_field = damage == Damage::FlipField;
@@ -72,7 +75,7 @@ pub(super) fn corrupt(cluster: &mut Cluster, node: usize, damage: Damage, file: 
             .jury
             .ghost_mut()
             .health
-            .expect_repair(node, &[METADATA, &done.path]);
+            .expect_repair(node, &done.path);
     }
     true
 }

@@ -6,6 +6,7 @@ use seedlog_core::ids::Epoch;
 
 use super::{
     Cluster, Status,
+    fault_budget::may_destroy,
     inject::{Effect, millis},
 };
 use crate::{
@@ -28,6 +29,10 @@ pub(super) struct Disasters {
 }
 
 impl Disasters {
+    pub(super) fn allow_start(&mut self, node: usize) {
+        self.lost.remove(&node);
+    }
+
     /// A snapshot from before a disk replacement would bring back a directory id that has left the cluster.
     pub(super) fn drop_snapshot(&mut self, node: usize) {
         self.snapshots.remove(&node);
@@ -56,6 +61,7 @@ impl Cluster {
     ) -> Effect {
         let is_safe = directory.is_some() || self.jury.ghost().has_quorum_without(node);
         if !is_safe
+            || !may_destroy(self, node)
             || self.hosts[node].is_left_behind
             || !self.disasters.snapshots.contains_key(&node)
         {

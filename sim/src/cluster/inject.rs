@@ -4,7 +4,9 @@ use super::{
     Cluster, Happening, Status,
     applications::Awaited,
     corruption::corrupt,
+    fault_budget::{age_recent_writes, may_destroy},
     host::{Door, Return},
+    rare::{Operation, arm},
     standing,
     tally::{CRASH_AT_OPERATION, ENTRY_LOST, UNSYNCED_LOSS},
     waiting::ends_process,
@@ -171,17 +173,15 @@ impl Cluster {
                 seen_max,
                 after_us,
                 fault,
-            } => self.await_rare(*seen_max, *after_us, fault),
+            } => arm(self, Operation::Rare(*seen_max), *after_us, fault),
+            Fault::After(name, us, fault) => arm(self, Operation::Named(name.clone()), *us, fault),
             Fault::Join { node } => self.join(*node),
             Fault::Starve {
                 node,
                 by_us,
                 for_ms,
             } => self.starve(*node, by_us.saturating_mul(1_000), *for_ms),
-            Fault::CleanStop { node, down_ms } => {
-                let (down_nanos, damage) = (millis(*down_ms), None);
-                self.stop(*node, Return { down_nanos, damage })
-            }
+            Fault::CleanStop { node, down_ms } => self.stop(*node, intact_after(*down_ms)),
             Fault::Wipe { node, down_ms } => self.wipe(*node, millis(*down_ms)),
             Fault::Damage {
                 node,
@@ -307,7 +307,9 @@ impl Cluster {
     fn wipe(&mut self, node: usize, down_nanos: u64) -> Effect {
         let ghost = self.jury.ghost();
         let has_budget = self.plan.budget.is_some_and(|budget| !budget.beyond);
-        if has_budget && ghost.majority() > 1 && !ghost.has_quorum_without(node) {
+        if has_budget && ghost.majority() > 1 && !ghost.has_quorum_without(node)
+            || !may_destroy(self, node)
+        {
             return Effect::None;
         }
         let effect = self.crash(node, down_nanos);
@@ -399,6 +401,7 @@ impl Cluster {
 
     fn corrupt(&mut self, node: usize, damage: Damage, file: &Glob) -> Effect {
         if corrupt(self, node, damage, file) {
+            age_recent_writes(self, node);
             Effect::Now
         } else {
             Effect::None
@@ -416,6 +419,13 @@ pub(super) enum Effect {
 
 pub(super) const fn millis(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
+}
+
+const fn intact_after(down_ms: u64) -> Return {
+    Return {
+        down_nanos: millis(down_ms),
+        damage: None,
+    }
 }
 
 const FAULT_MARK: u64 = 0x6661_756c_7400;

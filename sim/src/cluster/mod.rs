@@ -29,6 +29,7 @@ mod control;
 mod corruption;
 mod devices;
 mod disasters;
+pub(crate) mod fault_budget;
 mod host;
 mod inject;
 mod naming;

@@ -1,4 +1,4 @@
-//! Faults that wait for a rare request or event, whichever it is, and strike the node in the middle of it.
+//! Faults that wait for a request, event or job, and strike the node in the middle of it.
 
 use super::{Cluster, Happening, inject::Effect};
 use crate::plan::Fault;
@@ -8,28 +8,44 @@ pub(super) struct RareTriggers(Vec<Armed>);
 
 #[derive(Debug)]
 struct Armed {
-    seen_max: u64,
+    operation: Operation,
     after_us: u64,
     /// The fault's index in the plan.
     index: usize,
 }
 
-impl Cluster {
-    pub(super) fn await_rare(&mut self, seen_max: u64, after_us: u64, fault: &Fault) -> Effect {
-        let index = self.plan.push(fault.clone());
-        self.rare.0.push(Armed {
-            seen_max,
-            after_us,
-            index,
-        });
-        Effect::Now
-    }
+#[derive(Debug)]
+pub(super) enum Operation {
+    /// Any kind that has occurred at most so often.
+    Rare(u64),
+    Named(String),
+}
 
+pub(super) fn arm(
+    cluster: &mut Cluster,
+    operation: Operation,
+    after_us: u64,
+    fault: &Fault,
+) -> Effect {
+    let index = cluster.plan.push(fault.clone());
+    cluster.rare.0.push(Armed {
+        operation,
+        after_us,
+        index,
+    });
+    Effect::Now
+}
+
+impl Cluster {
     /// Counts an operation of a node.
     pub(super) fn count_on(&mut self, node: usize, name: &'static str) {
         let seen = self.tally.events.entry(name).or_default();
         *seen += 1;
-        let Some(at) = self.rare.0.iter().position(|it| *seen <= it.seen_max) else {
+        let is_awaited = |it: &Armed| match &it.operation {
+            Operation::Rare(seen_max) => *seen <= *seen_max,
+            Operation::Named(awaited) => awaited == name,
+        };
+        let Some(at) = self.rare.0.iter().position(is_awaited) else {
             return;
         };
         let Armed {

@@ -80,6 +80,7 @@ impl Tally {
 pub const CONSEQUENCES: &[&str] = &[
     CRASH_AT_OPERATION,
     ENTRY_LOST,
+    "follow-up",
     LULL,
     crate::plan::SNAPSHOT,
     TORN_WRITE,

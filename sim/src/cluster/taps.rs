@@ -150,6 +150,7 @@ impl Cluster {
             {
                 self.count_on(node, "metadata-snapshot")
             }
+            FileOp::Rename { .. } => self.count_on(node, "file-renamed"),
             _ => {}
         }
     }

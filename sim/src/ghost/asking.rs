@@ -86,7 +86,7 @@ impl Ghost {
         self.left_behind.is_empty()
             && self.beyond.is_empty()
             && self.places.all().all(|place| {
-                !self.is_damaged(place)
+                (self.is_strict() || !self.is_damaged(place))
                     && self.offline_copies(place) == 0
                     && self.can_go_on(place)
                     && !(0..self.nodes()).any(|node| self.is_stranded(node, place))

@@ -78,6 +78,7 @@ pub struct Copy {
     pub safe: SafeEnds,
     /// Up to where its disk holds what is committed.
     pub holds: i64,
+    pub(crate) is_isr_changing: bool,
     /// The leader epoch of its last record.
     pub(super) last_epoch: Option<Epoch>,
     /// Written and flushed ends at which its disk was looked at last.
@@ -370,6 +371,7 @@ impl Copy {
             end: probe.end,
             safe: SafeEnds::default(),
             holds: 0,
+            is_isr_changing: false,
             last_epoch: None,
             looked: (-1, -1),
         }
@@ -378,6 +380,7 @@ impl Copy {
     fn see(&mut self, probe: &PartitionProbe) {
         self.runs = true;
         self.leads = probe.leads;
+        self.is_isr_changing = probe.is_isr_changing;
         self.epoch = probe.leader_epoch;
         self.leader = probe.leader;
         self.high_watermark = probe.high_watermark;

@@ -40,12 +40,6 @@ struct Vouched {
 }
 
 impl Ghost {
-    /// Whether a leader has a successor, and counts records below `end` that an allowed loss took from under it.
-    pub(crate) fn was_deposed_after_loss(&self, place: Place, epoch: Epoch, end: i64) -> bool {
-        let mut losses = self.known[place.0].losses_of(SimTime::NEVER, Some(epoch));
-        self.agreed_epoch(place) > Some(epoch) && losses.any(|loss| loss.from < end)
-    }
-
     /// Whether an allowed loss may have taken something that was written at or after `written`.
     pub(crate) fn may_have_lost(&self, place: Place, written: SimTime) -> bool {
         self.known[place.0]

@@ -18,6 +18,7 @@ impl Ghost {
         let (place, first) = self.places.admit(named, topic_id)?;
         if place.0 == self.known.len() {
             self.known.push(Known::new(self.known[first.0].at_first));
+            self.known[place.0].losses.is_strict = self.is_strict();
         }
         Some(place)
     }

@@ -51,6 +51,10 @@ impl NodeHealth {
         self.down_since.is_none() && self.starting_since.is_none()
     }
 
+    pub(crate) const fn is_serving(&self) -> bool {
+        self.ready_since.is_some()
+    }
+
     /// Returns since when it serves at full speed, whatever its network does. This may lie in the future.
     pub(crate) fn running_since(&self) -> SimTime {
         self.ready_since
@@ -165,11 +169,9 @@ impl Health {
         }
     }
 
-    /// The node must repair these corrupt files by itself, so they do not excuse its exit.
-    pub(crate) fn expect_repair(&mut self, node: usize, paths: &[&str]) {
-        self.of_mut(node)
-            .corrupted
-            .retain(|path| !paths.contains(&path.as_str()));
+    /// The node must repair this corrupt file by itself, so it does not excuse its exit.
+    pub(crate) fn expect_repair(&mut self, node: usize, path: &str) {
+        self.of_mut(node).corrupted.remove(path);
     }
 
     pub(crate) fn see_fault(&mut self, at: SimTime, fault: &Fault) {

@@ -148,7 +148,7 @@ impl Ghost {
         let is_reachable = |node: &usize| !self.is_left_behind(*node) && !is_unreadable(node);
         let has_all = !live.is_empty() && possible.iter().all(is_reachable);
         let is_new = !known.holders.was_led && self.left_behind.is_empty();
-        live.contains(&Since::Nothing) || has_two || has_all || is_new
+        self.must_recover(place) || live.contains(&Since::Nothing) || has_two || has_all || is_new
     }
 
     /// Whether two logs continue differently after the committed records, so that neither need contain the other.
@@ -165,7 +165,7 @@ impl Ghost {
     pub(crate) fn is_stranded(&self, node: usize, place: Place) -> bool {
         self.copies(place).get(&node).is_some_and(|copy| {
             copy.high_watermark > copy.holds.max(self.start(place))
-                && (self.is_corrupt_on(node, place)
+                && (self.is_corrupt_on(node, place) && !self.is_strict()
                     || self
                         .lost_unsynced(place)
                         .is_some_and(|from| from < copy.high_watermark))

@@ -121,16 +121,14 @@ impl Known {
     pub(super) fn configure(&mut self, configs: &OverrideMap, end: i64) {
         let min_isr = self.settings.newest_min_isr();
         self.settings.change(self.at_first, configs, end);
-        // The operator has withdrawn the min ISR that kept the others from falling behind.
+        // With a lower min ISR, the ISR may now commit without the others.
         let isr = self
             .copies
             .agreed_epoch()
             .and_then(|epoch| self.copies.isr_under(epoch));
-        if let Some(isr) = isr.filter(|_| self.settings.newest_min_isr() != min_isr) {
-            self.holders.leave(&isr.members);
-            if !isr.members.is_empty() {
-                self.holders.narrow(&isr.members);
-            }
+        let lowered = self.settings.newest_min_isr()..min_isr;
+        if let Some(isr) = isr.filter(|it| lowered.contains(&it.members.len())) {
+            self.holders.narrow(&isr.members);
         }
         self.promise.min_isr = self.promise.min_isr.min(self.settings.newest_min_isr());
         self.promise.durable &= self.settings.keeps_rule();
@@ -231,6 +229,9 @@ impl Known {
         let epoch = self.copies.newest().map(|epoch| Epoch(epoch.0 + 1));
         let holders = self.holders.nodes();
         for by_disk in [true, false] {
+            if self.losses.is_strict && (by_disk || self.promise.durable) {
+                continue;
+            }
             if let Some(from) = self.losses.beyond_budget(&holders, &self.damaged, by_disk) {
                 self.losses.allow(Loss {
                     at,

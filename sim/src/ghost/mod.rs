@@ -18,6 +18,7 @@ use crate::{
 
 mod asking;
 mod batches;
+mod budget;
 mod changes;
 mod copies;
 mod deletion;

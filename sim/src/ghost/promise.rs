@@ -60,6 +60,8 @@ struct Gap {
 /// What each copy of a partition lost and did not get again, and what was lost with leave.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Losses {
+    /// No disk fault allows a loss.
+    pub(super) is_strict: bool,
     gaps: BTreeMap<usize, Gap>,
     lost: Vec<Loss>,
 }

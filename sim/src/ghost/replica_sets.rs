@@ -11,7 +11,7 @@ use seedlog_core::{
 };
 
 use super::Ghost;
-use crate::{history::Place, node::Probe, time::SimTime};
+use crate::{checker::Violation, history::Place, node::Probe, time::SimTime};
 
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaSets {
@@ -24,12 +24,27 @@ pub(crate) struct ReplicaSets {
     has_grown: bool,
     pub(crate) has_manual: bool,
     pub(crate) draining: Vec<NodeId>,
-    /// The first broken guarantee, with the observation.
-    pub(crate) violation: Option<(&'static str, String)>,
+    pub(crate) violation: Option<Violation>,
 }
 
 impl ReplicaSets {
     pub(super) fn before_replay(&mut self, image: &MetadataImage, record: &Record) {
+        let chosen: Vec<&NodeId> = match record {
+            Record::Partition(it) => it.isr.iter().collect(),
+            Record::PartitionChange(it) => it.isr.iter().flatten().chain(&it.leader).collect(),
+            _ => Vec::new(),
+        };
+        if chosen
+            .into_iter()
+            .filter_map(|id| image.broker(*id))
+            .any(|it| !it.is_active())
+        {
+            self.violation.get_or_insert_with(|| Violation {
+                checker: "UncleanExclusion",
+                guarantee: "no fenced or stopping broker is elected or joins an ISR",
+                seen: format!("{record:?}"),
+            });
+        }
         match record {
             Record::RegisterBroker(it) if image.broker(it.broker_id).is_none() => {
                 self.has_grown = true
@@ -94,14 +109,18 @@ impl Ghost {
             (known.promise.copies, known.settings.copies) = (factor, factor);
             known.configure(image.topic_configs(topic.name().as_str()), end);
         }
-        if let Some(guarantee) = self.broken_by(place, &before, &now).filter(|_| !is_unclean) {
+        if let Some(guarantee) = broken_by(self, place, &before, &now).filter(|_| !is_unclean) {
             let ends = self.copies(place).iter();
             let ends: Vec<_> = ends.map(|(node, copy)| (node + 1, copy.end)).collect();
             let (name, committed) = (self.places.partition(place), self.committed_end(place));
             let seen = format!(
                 "{name} is committed up to {committed}, (broker, log end) is {ends:?}, and it changes from {before:?} to {now:?}"
             );
-            self.replica_sets.violation.get_or_insert((guarantee, seen));
+            self.replica_sets.violation.get_or_insert(Violation {
+                checker: "ReplicaMoves",
+                guarantee,
+                seen,
+            });
         }
         for id in before.replicas.iter().chain(&now.replicas) {
             let node = self.node(*id)?;
@@ -115,48 +134,6 @@ impl Ghost {
             }
         }
         Some(())
-    }
-
-    fn broken_by(
-        &self,
-        place: Place,
-        before: &PartitionImage,
-        now: &PartitionImage,
-    ) -> Option<&'static str> {
-        let is_complete = |node: usize| {
-            let end = self
-                .log_end(node, place)
-                .filter(|_| !self.replica_sets.is_removed(node, place));
-            // The controller cannot know of a loss before the broker registers again.
-            end.unwrap_or(0).max(self.start(place)) >= self.committed_end(place)
-                || self.has_gap(node, place)
-                || self.is_beyond(node)
-                || self.is_corrupt_on(node, place)
-        };
-        let mut admitted = before
-            .adding_replicas
-            .iter()
-            .filter(|id| now.isr.contains(id) && !before.isr.contains(id));
-        if !admitted.all(|id| self.node(*id).is_some_and(is_complete)) {
-            return Some("an added replica joins the ISR only with all committed records");
-        }
-        if before.replicas.iter().all(|id| now.replicas.contains(id)) {
-            return None;
-        }
-        if before
-            .adding_replicas
-            .iter()
-            .any(|id| now.replicas.contains(id) && !now.isr.contains(id))
-        {
-            return Some("old replicas are removed only after the new ones have joined the ISR");
-        }
-        let shrinks = before
-            .isr
-            .iter()
-            .chain(&before.elr)
-            .any(|id| !now.replicas.contains(id));
-        (shrinks && now.isr.len() < self.known[place.0].settings.newest_min_isr())
-            .then_some("a reassignment never takes the ISR below the min ISR")
     }
 
     /// Forgets a node's removed replicas once it has dropped or replaced them. Until then they are checked like any other.
@@ -181,4 +158,46 @@ impl Ghost {
             known.losses.regain(node, i64::MAX);
         }
     }
+}
+
+fn broken_by(
+    model: &Ghost,
+    place: Place,
+    before: &PartitionImage,
+    now: &PartitionImage,
+) -> Option<&'static str> {
+    let is_complete = |node: usize| {
+        let end = model
+            .log_end(node, place)
+            .filter(|_| !model.replica_sets.is_removed(node, place));
+        // The controller cannot know of a loss before the broker registers again.
+        end.unwrap_or(0).max(model.start(place)) >= model.committed_end(place)
+            || model.has_gap(node, place)
+            || model.is_beyond(node)
+            || model.is_corrupt_on(node, place)
+    };
+    let mut admitted = before
+        .adding_replicas
+        .iter()
+        .filter(|id| now.isr.contains(id) && !before.isr.contains(id));
+    if !admitted.all(|id| model.node(*id).is_some_and(is_complete)) {
+        return Some("an added replica joins the ISR only with all committed records");
+    }
+    if before.replicas.iter().all(|id| now.replicas.contains(id)) {
+        return None;
+    }
+    if before
+        .adding_replicas
+        .iter()
+        .any(|id| now.replicas.contains(id) && !now.isr.contains(id))
+    {
+        return Some("old replicas are removed only after the new ones have joined the ISR");
+    }
+    let shrinks = before
+        .isr
+        .iter()
+        .chain(&before.elr)
+        .any(|id| !now.replicas.contains(id));
+    (shrinks && now.isr.len() < model.known[place.0].settings.newest_min_isr())
+        .then_some("a reassignment never takes the ISR below the min ISR")
 }

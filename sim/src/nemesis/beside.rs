@@ -9,8 +9,8 @@ use crate::{
 };
 
 /// Lets the topic added last have a leader that misses records rather than none, on some seeds.
-pub(super) fn allow_unclean(scenario: Scenario, seed: u64, topic: u64) -> Scenario {
-    let mut stream = Streams::new(seed).numbered("unclean-nemesis", topic);
+pub(super) fn allow_unclean(scenario: Scenario, seed: u64) -> Scenario {
+    let mut stream = Streams::new(seed).numbered("unclean-nemesis", 0);
     if stream.one_in(8) {
         return scenario.config("unclean.leader.election.enable", "true");
     }

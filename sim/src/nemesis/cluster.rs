@@ -103,7 +103,7 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
         let (factor, min_isr) =
             *stream.pick(&[(3, 2), (3, 2), (3, 2), (3, 1), (2, 1), (2, 2), (3, 3)]);
         scenario = scenario.replication(factor, min_isr);
-        scenario = super::beside::allow_unclean(scenario, seed, topic);
+        scenario = super::beside::allow_unclean(scenario, seed);
     }
     for producers in clients {
         scenario = scenario.producers(producers);

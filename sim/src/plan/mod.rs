@@ -256,6 +256,9 @@ pub enum Fault {
     },
     /// Waits until a member of the share group next sends an acknowledgement, then so many microseconds, then injects the fault.
     AtAcknowledgement(u64, Box<Self>),
+    /// Waits for the next request, event or job of this name in [`Tally::events`](crate::cluster::Tally::events), then so many
+    /// microseconds, then injects the fault on that node.
+    After(String, u64, Box<Self>),
 }
 
 /// The kind of [`Fault::FailRequests`].
@@ -316,6 +319,7 @@ impl Fault {
             Self::BatchCompletions { .. } => "batch-completions",
             Self::FailRequests { .. } => REQUEST_FAILURE,
             Self::AtRare { .. } => "rare-operation",
+            Self::After(..) => "follow-up",
             Self::Ordered { order } => order.kind(),
             Self::Recreate { .. } => RECREATION,
             Self::Lull { .. } => "lull",
@@ -348,6 +352,7 @@ impl Fault {
             | Self::AtStep(..)
             | Self::AtAcknowledgement(..)
             | Self::AtRare { .. }
+            | Self::After(..)
             | Self::SmallLimits { .. }
             | Self::BatchCompletions { .. }
             | Self::Audit { .. }

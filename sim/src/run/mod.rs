@@ -1,13 +1,15 @@
 //! The phases of a run: set up, safety, heal and settle, drain, judge.
 
 mod compare;
+mod healing;
 
 use std::collections::BTreeMap;
 
 pub use self::compare::{Difference, compare};
+use self::healing::{converge, settle, settle_groups};
 use crate::{
     checker::{self, Findings, Jury, Moment, Phase, Verdict},
-    cluster::Cluster,
+    cluster::{Cluster, fault_budget},
     digest::Digest,
     ghost::Ghost,
     group::Protocol,
@@ -97,15 +99,13 @@ pub(crate) fn run_around(
     if ready {
         unfinished = settle(&mut cluster, scenario);
         if !failed(&cluster) {
-            let offline = offline_events(&cluster);
             let undrained = drain(&mut cluster, scenario, streams, &targets);
             unfinished = unfinished.or(undrained);
             settle_groups(&mut cluster);
-            // The drain reads everything, and so finds corruption whose repair takes time too.
-            if offline_events(&cluster) > offline {
-                calm(&mut cluster, scenario);
-                settle_groups(&mut cluster);
-            }
+            // The drain opens and reads every log, which may start repairs.
+            converge(&mut cluster);
+            settle_groups(&mut cluster);
+            converge(&mut cluster);
         }
     }
     let mut extra = Findings::default();
@@ -162,7 +162,7 @@ pub(crate) fn stand(scenario: &Scenario, seed: u64, release: &Release, watch: &W
 fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch) -> Cluster {
     let seats = scenario.seats(release);
     let nodes = seats.iter().map(|(seat, _)| seat.id).collect();
-    let ghost =
+    let model =
         Ghost::new(scenario.places(), &scenario.promises()).of_nodes(nodes, scenario.voters());
     let checkers = if watch.checkers {
         checker::all()
@@ -173,7 +173,7 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
         streams,
         seats,
         &scenario.surroundings,
-        Jury::new(ghost, checkers).with_applications(scenario.application_checkers()),
+        Jury::new(model, checkers).with_applications(scenario.application_checkers()),
         Trace::new(watch.trace_lines),
     );
     if let Some(step) = watch.describe {
@@ -183,6 +183,9 @@ fn build(scenario: &Scenario, streams: Streams, release: &Release, watch: &Watch
         cluster.keep_journal();
     }
     cluster.set_budget(scenario.budget);
+    if scenario.is_strict() {
+        fault_budget::enforce(&mut cluster);
+    }
     let topics = scenario.topics.iter().map(|(topic, _)| topic.clone());
     cluster.know_topics(topics.collect());
     cluster
@@ -325,80 +328,6 @@ fn profile(producers: &Producers, targets: &[Target], by_id: bool) -> ProducerPr
     }
 }
 
-fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
-    if failed(cluster) {
-        return None;
-    }
-    cluster.enter(Phase::Settle);
-    cluster.heal();
-    cluster.wind_down();
-    let limit = cluster.now().plus_millis(scenario.settle_ms);
-    let settled = cluster.run(limit, |cluster| cluster.all_idle() && cluster.all_ready());
-    calm(cluster, scenario);
-    let excused = cluster.all_ready() && has_lost_a_partition(cluster);
-    (!settled && !failed(cluster) && !excused).then(|| {
-        let ready = cluster.all_ready();
-        let status = cluster.client_status();
-        format!(
-            "after {} ms all nodes ready: {ready}; {status}",
-            scenario.settle_ms
-        )
-    })
-}
-
-/// Lets replicas catch up and join the ISR, and the metadata spread.
-fn calm(cluster: &mut Cluster, scenario: &Scenario) {
-    if scenario.nodes() > 1 {
-        let limit = cluster.now().plus_millis(calm_ms(cluster, scenario));
-        cluster.run(limit, |_| false);
-        catch_up(cluster);
-    }
-}
-
-/// A share group gets more time for as long as it gets new records.
-fn settle_groups(cluster: &mut Cluster) {
-    let has_settled = |cluster: &Cluster| cluster.jury().have_groups_settled(cluster.now());
-    let deliveries = |cluster: &Cluster| cluster.activity().get("share-delivery").copied();
-    for _ in 0..10 {
-        let (before, limit) = (deliveries(cluster), cluster.now().plus_millis(GROUPS_MS));
-        if cluster.run(limit, has_settled) || deliveries(cluster) == before {
-            return;
-        }
-    }
-}
-
-fn offline_events(cluster: &Cluster) -> Option<u64> {
-    cluster.tally().events.get("partition-offline").copied()
-}
-
-/// The bound on the handover from a hung disk starts only when the last network fault has timed out.
-fn calm_ms(cluster: &Cluster, scenario: &Scenario) -> u64 {
-    const HANDOVER_MS: u64 = 45_000;
-    let ghost = cluster.jury().ghost();
-    let is_hung = |node| ghost.health.of(node).disk.last_hung_until() > Some(cluster.now());
-    scenario.calm_ms + u64::from((0..ghost.nodes()).any(is_hung)) * HANDOVER_MS
-}
-
-/// Replicas that lag far need longer than the calm: at most as long as what they lack takes over these links and onto these disks.
-fn catch_up(cluster: &mut Cluster) {
-    let Some(nanos) = cluster.catch_up_nanos().filter(|_| !failed(cluster)) else {
-        return;
-    };
-    let limit = cluster.now().plus_nanos(nanos);
-    if cluster.run(limit, |cluster| cluster.catch_up_nanos().is_none()) {
-        let limit = cluster.now().plus_millis(NEWS_MS);
-        cluster.run(limit, |_| false);
-    }
-}
-
-/// Whether a partition went bad at rest and its broker says so, or waits for a node that never comes back: its clients retry for ever.
-fn has_lost_a_partition(cluster: &Cluster) -> bool {
-    let ghost = cluster.jury().ghost();
-    let mut places = ghost.places().all();
-    places
-        .any(|place| ghost.is_damaged(place) && ghost.is_offline(place) || !ghost.can_go_on(place))
-}
-
 fn drain(
     cluster: &mut Cluster,
     scenario: &Scenario,
@@ -491,10 +420,7 @@ fn failed(cluster: &Cluster) -> bool {
 
 /// How long readers have for partitions of which nothing is demanded.
 const LOST_MS: u64 = 10_000;
-/// How long groups have after the drain to stabilise and consume the rest.
-const GROUPS_MS: u64 = 60_000;
+
 /// Covers several elections, in which wiped voters could bootstrap a second cluster.
 const AFTERMATH_MS: u64 = 20_000;
 const SET_UP_MS: u64 = 60_000;
-/// How long it takes at most until everybody has heard that a replica is in sync.
-const NEWS_MS: u64 = 2_000;

@@ -4,6 +4,7 @@ mod applications;
 mod limits;
 mod quorum;
 mod share;
+mod strict;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -98,10 +99,10 @@ pub struct Scenario {
     pub(crate) surroundings: Surroundings,
     pub(crate) plan: Plan,
     pub(crate) budget: Budget,
+    wants_strict: bool,
     pub(crate) safety_ms: u64,
     pub(crate) least_acknowledged: u64,
     pub(crate) patience_ms: u64,
-    pub(crate) settle_ms: u64,
     /// How long a cluster of several brokers is left alone before it is judged.
     pub(crate) calm_ms: u64,
     pub(crate) drain_ms: u64,
@@ -129,10 +130,10 @@ impl Scenario {
             surroundings: Surroundings::default(),
             plan: Plan::default(),
             budget: Budget::single(true),
+            wants_strict: false,
             safety_ms: 10_000,
             least_acknowledged: 0,
             patience_ms: 0,
-            settle_ms: 120_000,
             calm_ms: 15_000,
             drain_ms: 120_000,
             planted: PlantedSet::NONE,

@@ -37,6 +37,7 @@ pub(super) fn entry(injected: &Injected, at: SimTime, names: &Names) -> Entry {
         | Fault::AtStep(..)
         | Fault::AtAcknowledgement(..)
         | Fault::AtRare { .. }
+        | Fault::After(..)
         | Fault::BatchCompletions { .. }
         | Fault::Audit { .. } => Entry::new(Kind::Detail, text),
         _ => Entry {

@@ -235,6 +235,11 @@ impl Producers {
         let first = segments.first().map_or(end, |segment| segment.base);
         self.store
             .remove_if(|offset| offset < first || offset > end && !planted.has(Planted::B112));
+        // Retries of the batches that such a snapshot lists would pass for duplicates.
+        debug_assert!(
+            self.store.latest() <= Some(end),
+            "ProducerSnapshots: a snapshot lies above the log end {end}"
+        );
         self.reset(end);
         self.loading = Some(Box::new((Loading::Removal, end)));
     }

@@ -205,6 +205,11 @@ impl Partition {
         let is_stuck = log.planted.has(Planted::B106)
             && (10..30).contains(&(log.now.wall.as_millis() / 1_000 % 600));
         if let Some(offset) = high_watermark.filter(|_| !is_stuck) {
+            debug_assert!(
+                offset <= self.high_watermark || leadership.has_min_isr(view.min_insync_replicas),
+                "MinIsrCommit: {} commits below min ISR",
+                self.name
+            );
             self.move_high_watermark(offset, effects);
         }
         if let Role::Leading(leadership) = &mut self.role {

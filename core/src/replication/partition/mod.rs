@@ -6,6 +6,7 @@ mod duty;
 mod flush_interval;
 mod following;
 pub(super) mod group_commit;
+mod invariants;
 mod leading;
 mod opening;
 mod removal;
@@ -401,14 +402,14 @@ impl Partition {
         }
         if self.state == PartitionState::Open {
             let synced = self.synced_mark();
-            let before = std::mem::replace(&mut self.synced, synced);
-            effects.synced |= synced > before;
+            effects.synced |= synced > std::mem::replace(&mut self.synced, synced);
             effects.dirty |= self.log.is_emptying() && self.log.needs_flush();
         }
         let (waits, now) = (self.awaits_flush(), log.now.instant);
         self.flush_interval
             .poll(&self.name, &self.log, &self.settings, waits, now, effects);
         effects.dirty |= self.closing && self.log.needs_flush();
+        invariants::check(self);
     }
 
     fn on_log_event(&mut self, log: &mut LogContext<'_>, event: LogEvent, effects: &mut Effects) {

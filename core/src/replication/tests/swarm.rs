@@ -69,7 +69,7 @@ mod planted {
             let violation = match ran {
                 Ok(Ok(())) => continue,
                 Ok(Err(violation)) => violation,
-                Err(_) => "NoPanic".to_owned(),
+                Err(panic) => format!("NoPanic {:?}", panic.downcast_ref::<String>()),
             };
             if names.iter().any(|name| violation.contains(name)) {
                 return;

@@ -18,7 +18,7 @@ use self::{
     idempotence::Idempotence, offsets::CommittedOffsets, ownership::Ownership, progress::Progress,
     share::ShareGroup, transactions::Transactions,
 };
-use super::{Cause, Findings, Moment, Verdict, linear_read::is_deposed};
+use super::{Cause, Findings, Moment, Verdict, Violation, log_bounds::is_deposed};
 use crate::{
     application::{GroupObservation, Observation},
     ghost::Ghost,
@@ -57,13 +57,6 @@ impl Context<'_> {
     const fn verdict(&mut self, checker: &'static str) -> Verdict<'_> {
         Verdict::new(checker, self.moment, self.findings)
     }
-}
-
-/// A broken guarantee.
-struct Violation {
-    checker: &'static str,
-    guarantee: &'static str,
-    seen: String,
 }
 
 /// A violation comes with the time of the oldest write that it contradicts. Only a later loss can explain it.

@@ -1,12 +1,14 @@
-//! Constructed histories for the fault budget, Durability and Availability.
+//! Constructed histories for the fault budget, and helpers for the other checkers.
 
+mod convergence;
+mod history;
 mod moves;
+mod raft;
+mod replicas;
 
 use bytes::Bytes;
 use seedlog_core::{
-    controller::records::{
-        ConfigV1, PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1,
-    },
+    controller::records::{PartitionChangeV1, PartitionV1, Record, RegisterBrokerV1, TopicV1},
     event::{Event, OfflineReason},
     ids::{Epoch, NodeId, Uuid},
     storage::{FaultKind, FileOp, FilePath, LogDirId, StorageFault},
@@ -17,20 +19,18 @@ use super::{
     availability::Availability,
     bench::{Bench, OLD_ID, REPLICATED, log, metadata_records, partition, sound},
     commit_durable::CommitDurable,
-    converges::IsrRegrow,
+    convergence::Convergence,
     durability::Durability,
-    hw_monotonic_view::HwMonotonicView,
-    leader_completeness::LeaderCompleteness,
+    log_bounds::LogBounds,
     lost_write::LostWrite,
     recovery_oracle::RecoveryOracle,
-    replica_moves::ReplicaMoves,
+    replicas::Replicas,
 };
 use crate::{
-    disk::{DamageDone, Disk, Survival},
+    disk::{DamageDone, Disk},
     ghost::{Promise, safe_ends},
     history::{Acks, Note, Place},
     node::{PartitionProbe, Probe},
-    random::Streams,
     time::SimTime,
 };
 
@@ -128,6 +128,15 @@ fn record_may_leave_the_log_only_beyond_the_budget() {
         bench.drain(FIRST_HALF);
         assert_eq!(bench.is_ok(), *is_allowed, "{promise:?} {isr:?} {causes:?}");
     }
+}
+
+#[test]
+fn strict_run_accepts_no_disk_fault_as_the_cause_of_a_loss() {
+    let mut bench = acknowledged(LostWrite, policy(true, 2), ALL);
+    bench.make_strict();
+    (0..3).for_each(|node| lose_tail(&mut bench, node, Cause::Restore));
+    bench.drain(FIRST_HALF);
+    assert!(bench.rejects("at offset 5"));
 }
 
 #[test]
@@ -316,7 +325,7 @@ fn even_an_unclean_election_must_not_pass_over_a_longer_live_log() {
 /// Cluster seed 0xb5003.
 #[test]
 fn restore_to_below_the_log_start_loses_the_offsets_in_between() {
-    let mut bench = acknowledged(LeaderCompleteness::default(), policy(false, 1), &[1]);
+    let mut bench = acknowledged(Replicas::default(), policy(false, 1), &[1]);
     bench.disk = Disk::new(1);
     log(&mut bench.disk, &[(7, 10)]);
     let before = &bench.view();
@@ -326,53 +335,11 @@ fn restore_to_below_the_log_start_loses_the_offsets_in_between() {
     assert_eq!(bench.ghost().gap(0, Place(0)), Some(5));
 }
 
-/// Cluster seed 0xb4139.
-#[test]
-fn new_leader_need_not_have_fsynced_what_was_committed_before_the_policy_changed() {
-    for (inherited, is_ok) in [(10, true), (5, false)] {
-        let mut bench = Bench::of(CommitDurable::default(), REPLICATED);
-        bench.name();
-        let mut records = election(false);
-        let config = Record::from(ConfigV1 {
-            resource_type: 2,
-            resource_name: "t".to_owned(),
-            name: "flush.messages".to_owned(),
-            value: Some("1".to_owned()),
-        });
-        records.push(config.encode().unwrap().into());
-        let mut end = 0;
-        for node in [1, 0] {
-            bench.on(node);
-            end = metadata_records(&mut bench.disk, &records);
-            let mut stream = Streams::new(1).stream("loss");
-            bench.disk.lose_power(Survival::Everything, &mut stream);
-            bench.quorum_of((1, 1), end, 0);
-        }
-        bench.quorum_of((1, 1), end, end);
-        log(&mut bench.disk, &[(0, 5), (5, 10)]);
-        let leader = PartitionProbe {
-            topic_id: OLD_ID,
-            leader_epoch: Epoch(1),
-            ..replica(0, ALL, 10)
-        };
-        bench.probe(PartitionProbe {
-            leads: false,
-            leader_epoch: Epoch(0),
-            high_watermark: inherited,
-            ..leader.clone()
-        });
-        bench.pass_millis(1);
-        bench.probe(leader);
-        assert_eq!(bench.is_ok(), is_ok, "{:?}", bench.findings());
-        assert_eq!(bench.rejects("only records below 0 are"), !is_ok);
-    }
-}
-
 /// Cluster seed 0xb7012.
 #[test]
 fn deposed_leader_may_report_an_end_that_its_successor_lost() {
     for has_lost in [false, true] {
-        let mut bench = acknowledged(HwMonotonicView::default(), policy(false, 1), &[1, 3]);
+        let mut bench = acknowledged(LogBounds::default(), policy(false, 1), &[1, 3]);
         let successor = |epoch, end| PartitionProbe {
             leads: true,
             leader: Some(NodeId(3)),
@@ -423,32 +390,6 @@ fn election_may_wait_for_a_leader_that_was_lost_before_it_served() {
         let end = metadata_records(&mut bench.disk, &records);
         bench.quorum_of((1, 1), end, end);
         assert_eq!(is_leader_due_after(bench, &[1], &[2], false), !was_elected);
-    }
-}
-
-/// Cluster seed 0xb60a9.
-#[test]
-fn elected_leader_need_not_open_a_log_that_nobody_uses() {
-    for is_open in [false, true] {
-        let mut bench = acknowledged(Availability::default(), REPLICATED, ALL);
-        bench.name();
-        let end = metadata_records(&mut bench.disk, &election(false));
-        bench.quorum_of((1, 1), end, end);
-        for change in [NodeChange::Stopped, NodeChange::Started, NodeChange::Ready] {
-            bench.node(change);
-        }
-        if is_open {
-            bench.probe(PartitionProbe {
-                topic_id: OLD_ID,
-                leads: false,
-                ..replica(0, ALL, 10)
-            });
-        }
-        for millis in [1_000, 30_000] {
-            bench.pass_millis(millis);
-            bench.quorum_of((1, 1), end, end);
-        }
-        assert_eq!(bench.rejects("t-0 has none since"), is_open);
     }
 }
 
@@ -563,7 +504,7 @@ fn unclean_leader_without_records_may_restart_at_offset_zero() {
             unclean,
             ..REPLICATED
         };
-        let mut bench = Bench::of(LeaderCompleteness::default(), promise);
+        let mut bench = Bench::of(Replicas::default(), promise);
         log(&mut bench.disk, &[(0, 5), (5, 10)]);
         bench.probe(replica(0, &[1], 10));
         bench.delete_first_batch();
@@ -640,25 +581,6 @@ fn leave_one_replica<C: Checker>(bench: &mut Bench<C>, is_removed: bool) {
     bench.quorum_of((1, 1), end, end);
 }
 
-/// Cluster seed 0xb3157.
-#[test]
-fn end_told_by_a_removed_replica_does_not_bind_its_successor() {
-    for is_removed in [false, true] {
-        let mut bench = Bench::new(HwMonotonicView::default(), false);
-        leave_one_replica(&mut bench, is_removed);
-        let bounds = |end, asked: SimTime| Note::Bounds {
-            place: Place(0),
-            start: None,
-            end: Some(end),
-            asked: asked.as_nanos(),
-        };
-        bench.late_note(&bounds(5, bench.now()), bench.now());
-        bench.pass_millis(10);
-        bench.note(bounds(4, bench.now()));
-        assert_eq!(bench.is_ok(), is_removed);
-    }
-}
-
 /// Cluster seed 0xb20e1.
 #[test]
 fn torn_base_offset_does_not_hide_the_batches_before_it() {
@@ -683,7 +605,7 @@ fn only_a_removed_replica_may_lack_what_its_late_response_acknowledges() {
 #[test]
 fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
     for has_left_log in [false, true] {
-        let mut bench = acknowledged(IsrRegrow::default(), policy(false, 2), &[1, 2]);
+        let mut bench = acknowledged(Availability::default(), policy(false, 2), &[1, 2]);
         let end = if has_left_log { 5 } else { 10 };
         for node in [0, 1].into_iter().filter(|_| has_left_log) {
             lose_tail(&mut bench, node, Cause::Power);
@@ -692,8 +614,7 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
             bench.on(node);
             bench.probe(replica(node, &[1, 2], end));
         }
-        bench.judge();
-        assert_eq!(bench.is_ok(), has_left_log);
+
         assert_eq!(bench.ghost().is_stranded(2, Place(0)), has_left_log);
     }
 }
@@ -701,12 +622,34 @@ fn replica_may_stay_out_of_the_isr_only_to_keep_records_that_left_the_log() {
 #[test]
 fn replica_may_stay_out_of_the_isr_if_its_disk_undid_a_truncation() {
     for (cause, is_excused) in [(Cause::Broker, false), (Cause::Corruption, true)] {
-        let mut bench = acknowledged(IsrRegrow::default(), policy(true, 2), &[1, 2]);
+        let mut bench = acknowledged(Availability::default(), policy(true, 2), &[1, 2]);
         lose_tail(&mut bench, 2, cause);
         bench.probe(replica(2, &[1, 2], 5));
         log(&mut bench.disk, &[(5, 6)]);
         bench.probe(replica(2, &[1, 2], 6));
-        bench.judge();
-        assert_eq!(bench.is_ok(), is_excused);
+        assert_eq!(bench.ghost().is_stranded(2, Place(0)), is_excused);
+    }
+}
+
+fn ids(brokers: &[i32]) -> Option<Vec<NodeId>> {
+    Some(brokers.iter().copied().map(NodeId).collect())
+}
+
+/// Every node learns of the [`election`] and a change after it.
+fn commit<C: Checker>(
+    bench: &mut Bench<C>,
+    are_others_fenced: bool,
+    change: impl FnOnce(&mut PartitionChangeV1),
+) {
+    let (mut records, mut record) = (
+        election(are_others_fenced),
+        PartitionChangeV1::none(OLD_ID, 0),
+    );
+    change(&mut record);
+    records.push(Record::from(record).encode().unwrap().into());
+    for node in [2, 1, 0] {
+        bench.on(node);
+        let end = metadata_records(&mut bench.disk, &records);
+        bench.quorum_of((1, 1), end, end);
     }
 }

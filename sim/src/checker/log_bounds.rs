@@ -1,0 +1,151 @@
+//! The start and the end of a log, as leaders report them, never go back in real time, and the end covers all acknowledgements.
+//!
+//! As in Kafka, a deposed leader may respond from its own past. It is compared with what was reported up to its epoch.
+
+use std::collections::BTreeMap;
+
+use seedlog_core::ids::Epoch;
+
+use super::{Cause, Check, Checker, Seen, Verdict};
+use crate::{
+    ghost::Ghost,
+    history::{Acks, Note, Outcome, Place, WriteId},
+    time::SimTime,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct LogBounds {
+    /// When a client first heard of each higher offset.
+    heard: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Bound {
+    Start,
+    End,
+    Acknowledged,
+}
+
+impl Checker for LogBounds {
+    fn name(&self) -> &'static str {
+        "HWMonotonicView"
+    }
+
+    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+        if let Seen::Note { note, cause, .. } = seen {
+            let result = self.check(model, note, cause.as_ref(), verdict.at());
+            verdict.check(result);
+        }
+    }
+}
+
+impl LogBounds {
+    fn check(
+        &mut self,
+        model: &Ghost,
+        note: &Note,
+        cause: Option<&Cause<'_>>,
+        now: SimTime,
+    ) -> Check {
+        // A new leader serves records below a stale high watermark, but must not present it as the end.
+        let (place, sent, start, end, is_final) = match *note {
+            Note::Polled {
+                place,
+                from,
+                ref records,
+                high_watermark,
+                log_start,
+                asked,
+            } => {
+                ensure!(records.iter().all(|it| it.offset < high_watermark), "HWSound": "no consumer gets a record at or above the high watermark",
+                    "{}: {:?} with high watermark {high_watermark}", model.places().partition(place), records.last());
+                (
+                    place,
+                    asked,
+                    Some(log_start).filter(|it| *it >= 0),
+                    Some(high_watermark),
+                    from == high_watermark,
+                )
+            }
+            Note::Bounds {
+                place,
+                start,
+                end,
+                asked,
+            } => (place, asked, start, end, true),
+            Note::Answered {
+                write,
+                outcome: Outcome::Ok(_),
+            } => {
+                self.hear_acknowledgement(model, write, cause, now);
+                return Ok(());
+            }
+            _ => return Ok(()),
+        };
+        let Some(epoch) = leader_epoch(model, place, cause)
+            .filter(|_| !model.is_beyond_any() && !model.is_corrupt_everywhere(place))
+        else {
+            return Ok(());
+        };
+        // Only a sole replica is sure to know the log start offset of its previous epoch.
+        let is_only = model.nodes() == 1;
+        let ends_carry_over = (is_final || is_only) && !model.is_lossy(place);
+        for (bound, offset, carries_over) in [
+            (Bound::Start, start, is_only),
+            (Bound::End, end, ends_carry_over),
+            (Bound::Acknowledged, end, ends_carry_over),
+        ] {
+            let Some(offset) = offset else { continue };
+            let first = if carries_over { Epoch(0) } else { epoch };
+            let name = if bound == Bound::Acknowledged {
+                "LinearRead"
+            } else {
+                "HWMonotonicView"
+            };
+            for (_, heard) in self
+                .heard
+                .range((place, bound, first)..=(place, bound, epoch))
+            {
+                let before = heard.partition_point(|(at, _)| at.as_nanos() < sent);
+                let (at, known) = heard[..before].last().copied().unwrap_or_default();
+                ensure!(offset >= known, name: "the start and the end of a log do not go back",
+                    "{}: {offset} in epoch {epoch}, but {bound:?} was {known} at {at}", model.places().partition(place));
+            }
+            self.hear((place, bound, epoch), now, offset);
+        }
+        Ok(())
+    }
+
+    fn hear_acknowledgement(
+        &mut self,
+        model: &Ghost,
+        id: WriteId,
+        cause: Option<&Cause<'_>>,
+        now: SimTime,
+    ) {
+        if let Some(write) = model.write(id).filter(|it| it.acks == Acks::All)
+            && let Some(((acked, _), epoch)) =
+                write.acked.zip(leader_epoch(model, write.place, cause))
+        {
+            let end = acked.base + i64::from(write.values.count);
+            self.hear((write.place, Bound::Acknowledged, epoch), now, end);
+        }
+    }
+
+    fn hear(&mut self, key: (Place, Bound, Epoch), at: SimTime, offset: i64) {
+        let heard = self.heard.entry(key).or_default();
+        if heard.last().is_none_or(|(_, highest)| offset > *highest) {
+            heard.push((at, offset));
+        }
+    }
+}
+
+fn leader_epoch(model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> Option<Epoch> {
+    model.leadership(cause?.node, place, cause?.left)
+}
+
+/// Whether a node that responded as a leader has a successor by now.
+pub(super) fn is_deposed(model: &Ghost, place: Place, cause: &Cause<'_>) -> bool {
+    let mut replicas = model.copies(place).values();
+    leader_epoch(model, place, Some(cause)).is_some_and(|epoch| replicas.any(|it| it.epoch > epoch))
+}

@@ -1,0 +1,27 @@
+//! The result of one check. A checker may cover several guarantees, each with the name that reports show.
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Violation {
+    pub(crate) checker: &'static str,
+    pub(crate) guarantee: &'static str,
+    pub(crate) seen: String,
+}
+
+pub(crate) type Check = Result<(), Violation>;
+
+impl Violation {
+    /// Prefixes the observation with where it was made.
+    pub(crate) fn within(mut self, context: impl std::fmt::Display) -> Self {
+        self.seen = format!("{context}: {}", self.seen);
+        self
+    }
+}
+
+/// Returns a violation unless a condition holds: `ensure!(condition, name: guarantee, observation…)`.
+macro_rules! ensure {
+    ($holds:expr, $checker:tt: $guarantee:expr, $($seen:tt)+) => {
+        if !$holds {
+            return Err($crate::checker::Violation { checker: $checker, guarantee: $guarantee, seen: format!($($seen)+) });
+        }
+    };
+}

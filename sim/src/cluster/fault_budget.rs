@@ -1,0 +1,98 @@
+//! Keeps a strict run within the fault budget, so that its checkers need not excuse a disk fault or an outage.
+
+use super::{Cluster, Status};
+use crate::{
+    disk::segments::intact_prefix,
+    history::Place,
+    plan::{Audit, Fault, Order},
+};
+
+pub(crate) const STRICT_RUN: &str = "strict-run";
+
+pub(crate) fn enforce(cluster: &mut Cluster) {
+    cluster.jury.ghost_mut().make_strict();
+    cluster.tally.events.insert(STRICT_RUN, 1);
+}
+
+/// Whether a fault may destroy any of a node's logs now: every committed batch must stay intact on another replica that is in sync.
+pub(super) fn may_destroy(cluster: &Cluster, node: usize) -> bool {
+    let model = cluster.jury.ghost();
+    let is_complete = |other: usize, place: Place| {
+        let start = model.start(place);
+        let log = intact_prefix(cluster.disk(other), &model.places().folder(place), start);
+        let kept = log
+            .iter()
+            .take_while(|it| it.durable.is_some() || !model.is_durable(place));
+        kept.last().map_or(start, |it| start.max(it.last + 1)) >= model.committed_end(place)
+    };
+    let survives = |place: Place| {
+        let mut others = model
+            .in_sync_at_last_commit(place)
+            .into_iter()
+            .filter(|it| *it != node);
+        model.promise(place).copies > 1 && others.any(|it| is_complete(it, place))
+    };
+    !model.is_strict() || cluster.plan.lossy == 0 && model.places().all().all(survives)
+}
+
+/// Corruption may stay unnoticed, so no later request may leave its replica as the only one in sync.
+pub(super) fn may_corrupt(cluster: &Cluster, node: usize) -> bool {
+    let may_leave_one = cluster.plan.faults.iter().any(|it| match &it.planned.what {
+        Fault::Ordered {
+            order: Order::Configure { name, value, .. },
+        } => name == "min.insync.replicas" && value == "1",
+        Fault::Audit { audit, .. } => *audit == Audit::Reassignment,
+        _ => false,
+    });
+    !(cluster.jury.ghost().is_strict() && may_leave_one) && may_destroy(cluster, node)
+}
+
+/// Consumers get a broker's writes of this age unverified, so their corruption is beyond the budget.
+const UNVERIFIED_MS: u64 = 2_500;
+
+/// Pauses a node that was corrupted while it runs, in place of any pause that it is in.
+pub(super) fn age_recent_writes(cluster: &mut Cluster, node: usize) {
+    if cluster.jury.ghost().is_strict() && cluster.hosts[node].is_running() {
+        cluster.hosts[node].paused_until = None;
+        let for_ms = UNVERIFIED_MS;
+        cluster.inject(&Fault::Pause { node, for_ms });
+    }
+}
+
+/// Lets such a pause end before healing does.
+pub(crate) fn finish_aging(cluster: &mut Cluster) {
+    if cluster.jury.ghost().is_strict() && cluster.plan.lossy > 0 {
+        cluster.run(cluster.now().plus_millis(UNVERIFIED_MS), |_| false);
+    }
+}
+
+/// Whether a permanent fault of a strict run has hit a node that some partition cannot do without.
+pub(crate) fn needs_lost_node(cluster: &Cluster) -> bool {
+    let model = cluster.jury.ghost();
+    model.is_strict()
+        && cluster.hosts.iter().any(|host| host.is_left_behind)
+        && !model.places().all().all(|it| model.can_go_on(it))
+}
+
+/// Ends the permanent faults, and restarts their nodes.
+pub(crate) fn return_lost_nodes(cluster: &mut Cluster) {
+    let now = cluster.now();
+    cluster.network.heal();
+    cluster.release_cuts();
+    for node in 0..cluster.hosts.len() {
+        if std::mem::take(&mut cluster.hosts[node].is_left_behind) {
+            cluster.crash(node, 0);
+            let host = &mut cluster.hosts[node];
+            (host.device.outage, host.returning, host.status) =
+                (Default::default(), false, Status::Down);
+            cluster.disasters.allow_start(node);
+            cluster.jury.ghost_mut().see_return(now, node);
+            cluster.return_after(node, 0);
+            *cluster
+                .tally
+                .events
+                .entry("lost-node-returned")
+                .or_default() += 1;
+        }
+    }
+}

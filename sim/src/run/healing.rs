@@ -1,0 +1,108 @@
+//! Ends the faults, and waits for the cluster as long as it makes progress.
+
+use super::failed;
+use crate::{
+    checker::{Phase, check_converged},
+    cluster::{
+        Cluster,
+        fault_budget::{finish_aging, needs_lost_node, return_lost_nodes},
+    },
+    scenario::Scenario,
+};
+
+/// How long nodes have to start, and clients to finish.
+const SETTLE_MS: u64 = 120_000;
+/// Work that has not advanced for this long is stuck.
+const STALL_MS: u64 = 60_000;
+/// Work that is left after so many of those periods never ends.
+const PERIODS_MAX: usize = 10;
+/// The bound on the handover from a hung disk starts only when the last network fault has timed out.
+const HANDOVER_MS: u64 = 45_000;
+
+/// Returns what is unfinished.
+pub(super) fn settle(cluster: &mut Cluster, scenario: &Scenario) -> Option<String> {
+    if failed(cluster) {
+        return None;
+    }
+    finish_aging(cluster);
+    cluster.enter(Phase::Settle);
+    cluster.heal();
+    cluster.wind_down();
+    let mut is_settled = calm(cluster, scenario);
+    if needs_lost_node(cluster) && !failed(cluster) {
+        return_lost_nodes(cluster);
+        is_settled = calm(cluster, scenario);
+    }
+    let is_ready = cluster.all_ready();
+    let is_done = is_settled || failed(cluster) || is_ready && has_lost_a_partition(cluster);
+    (!is_done).then(|| {
+        format!(
+            "after {} ms all nodes ready: {is_ready}; {}",
+            SETTLE_MS,
+            cluster.client_status()
+        )
+    })
+}
+
+/// Returns whether the nodes serve and the clients have finished.
+fn calm(cluster: &mut Cluster, scenario: &Scenario) -> bool {
+    let limit = cluster.now().plus_millis(SETTLE_MS);
+    let is_settled = cluster.run(limit, |it| {
+        it.all_ready() && (it.all_idle() || needs_lost_node(it))
+    });
+    if scenario.nodes() > 1 {
+        let model = cluster.jury().ghost();
+        let is_hung = (0..model.nodes())
+            .any(|node| model.health.of(node).disk.last_hung_until() > Some(cluster.now()));
+        let limit = cluster
+            .now()
+            .plus_millis(scenario.calm_ms + u64::from(is_hung) * HANDOVER_MS);
+        cluster.run(limit, |_| false);
+        converge(cluster);
+    }
+    is_settled
+        && cluster.run(limit.max(cluster.now()), |it| {
+            it.all_idle() || needs_lost_node(it)
+        })
+}
+
+pub(super) fn converge(cluster: &mut Cluster) {
+    let work = |it: &Cluster| check_converged(it.jury().ghost());
+    if work(cluster).is_err() {
+        wait(cluster, |it| work(it).is_ok(), work);
+        // The brokers' file operations follow the last metadata change.
+        cluster.run(cluster.now().plus_millis(2_000), |_| false);
+        wait(cluster, |it| work(it).is_ok(), work);
+    }
+}
+
+pub(super) fn settle_groups(cluster: &mut Cluster) {
+    let deliveries = |it: &Cluster| it.activity().get("share-delivery").copied();
+    wait(
+        cluster,
+        |it| it.jury().have_groups_settled(it.now()),
+        deliveries,
+    );
+}
+
+fn wait<T: PartialEq>(
+    cluster: &mut Cluster,
+    is_done: impl Fn(&Cluster) -> bool,
+    progress: impl Fn(&Cluster) -> T,
+) {
+    for _ in 0..PERIODS_MAX {
+        let (before, limit) = (progress(cluster), cluster.now().plus_millis(STALL_MS));
+        if cluster.run(limit, &is_done) || progress(cluster) == before {
+            return;
+        }
+    }
+}
+
+/// Whether faults beyond the budget keep a partition unavailable, so that its clients retry for ever.
+fn has_lost_a_partition(cluster: &Cluster) -> bool {
+    let model = cluster.jury().ghost();
+    model
+        .places()
+        .all()
+        .any(|it| model.is_damaged(it) && model.is_offline(it) || !model.can_go_on(it))
+}

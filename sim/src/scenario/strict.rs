@@ -1,0 +1,34 @@
+//! Strict and lossy runs.
+
+use super::Scenario;
+use crate::plan::{Fault, PlannedDiskFault};
+
+impl Scenario {
+    /// Makes the injector skip each disk fault that would exceed the fault budget, and end a permanent fault that a partition cannot
+    /// survive. In return, the checkers accept neither as the cause of a loss or an outage.
+    ///
+    /// This has no effect on a *lossy* scenario: one that goes [beyond the budget](Self::beyond_budget), has a topic with
+    /// unclean elections or a lying fsync, or restores its only broker.
+    #[must_use]
+    pub const fn strict(mut self) -> Self {
+        self.wants_strict = true;
+        self
+    }
+
+    pub(crate) fn is_strict(&self) -> bool {
+        let has_lossy_fault = self.plan.faults.iter().any(|it| match &it.what {
+            Fault::Disk { fault, .. } => matches!(
+                fault,
+                PlannedDiskFault::LieAboutLogs { .. }
+                    | PlannedDiskFault::Lie { .. }
+                    | PlannedDiskFault::LoseWrite { .. }
+            ),
+            Fault::Restore { .. } => self.brokers == 1,
+            _ => false,
+        });
+        self.wants_strict
+            && !self.budget.beyond
+            && !has_lossy_fault
+            && !self.promises().iter().any(|it| it.unclean)
+    }
+}
