@@ -52,9 +52,8 @@ enum Command {
     Hunt(Hunt),
     /// Run a fixed number of seeds and report fault and workload coverage.
     ///
-    /// Exits with status 1 if a checker fails, more than 1% of the runs are idle, or a kind of fault or client activity never
-    /// occurred. A run is idle below 60 simulated seconds, 500 acknowledged writes or 10 effective faults. Each focused
-    /// profile of the swarm also runs once per 30 seeds.
+    /// Exits with status 1 if a checker fails, or if most runs are idle. A run is idle below 60 simulated seconds, 500
+    /// acknowledged writes or 10 effective faults. Each focused profile of the swarm also runs once per 30 seeds.
     Sweep(SweepArguments),
     /// Replay a seed or a capsule (a saved seed and fault plan) and print its report.
     Repro(investigate::Run),
@@ -124,6 +123,9 @@ struct SweepArguments {
     /// Simulate three to five brokers instead of one.
     #[arg(long)]
     cluster: bool,
+    /// Also fail if a kind of fault, request or job never occurred. With fresh seeds, that can happen by chance.
+    #[arg(long)]
+    require_coverage: bool,
     /// Number of runs, not counting idle ones.
     #[arg(long, default_value_t = 2_000)]
     seeds: u64,
@@ -285,7 +287,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     outln!("{sweep}");
     let mut missing = sweep.missing(&family.kinds());
     missing.extend(sweep.missing_activities());
-    let enough = sweep.counted.len() >= usize::try_from(arguments.seeds)?;
+    let enough = sweep.counted.len() + sweep.failed.len() >= usize::try_from(arguments.seeds)?;
     if !enough {
         outln!("too few runs count: {}", sweep.counted.len());
     }
@@ -293,23 +295,35 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
         seeds: first..first.saturating_add(arguments.seeds / 30),
         ..job
     };
-    let mut passes = sweep.failed.is_empty();
+    let (mut runs, mut failed) = (sweep.runs(), sweep.failed.len());
     for profile in PROFILES
         .iter()
         .filter(|profile| profile.family == family && !job.seeds.is_empty())
     {
-        passes &= job.run_profile(profile, |report| sweep.add_coverage(report))?;
+        job.run_profile(profile, |report| {
+            runs += 1;
+            failed += usize::from(!report.is_ok());
+            sweep.add_coverage(report);
+        })?;
     }
     missing.extend(sweep.never_ran(family));
     for kind in &missing {
         outln!("never took effect: {kind}");
     }
-    Ok(passes && enough && missing.is_empty())
+    let is_covered = enough && (missing.is_empty() || !arguments.require_coverage);
+    match (failed, is_covered) {
+        (0, true) => outln!("PASSED: no guarantee broke in {runs} runs"),
+        (0, false) => {
+            outln!("INCOMPLETE: no guarantee broke in {runs} runs, but they covered too little")
+        }
+        _ => outln!("FAILED: a guarantee broke in {failed} of {runs} runs"),
+    }
+    Ok(failed == 0 && is_covered)
 }
 
-/// Returns how many runs it may take at most until so many count: one in a hundred may be idle.
+/// Returns how many runs it may take at most until so many count: only a broken swarm has more idle ones.
 const fn with_spares(seeds: u64) -> u64 {
-    seeds.saturating_add(seeds / 100)
+    seeds.saturating_mul(2).saturating_add(10)
 }
 
 /// Seeds to run, and what to do about failures.

@@ -1,7 +1,7 @@
 //! Many runs: on all cores, counted, idle ones told apart.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         atomic::{AtomicBool, Ordering},
@@ -104,6 +104,8 @@ pub struct Sweep {
     /// Runs that count and had idempotent producers or groups.
     with_applications: usize,
     allowed: BTreeMap<&'static str, u64>,
+    strict: usize,
+    allowed_when_strict: BTreeSet<&'static str>,
     steps: u64,
     simulated: Duration,
     busy: Duration,
@@ -113,6 +115,11 @@ impl Sweep {
     /// Takes in a run and how long it took.
     pub fn add(&mut self, report: &Report, took: Duration) {
         self.busy += took;
+        if report.is_strict() {
+            self.strict += 1;
+            self.allowed_when_strict
+                .extend(report.findings.allowed.keys());
+        }
         self.steps += report.steps;
         self.simulated += report.simulated;
         let done = Busy::of(report);
@@ -216,6 +223,12 @@ impl fmt::Display for Sweep {
             self.idle.len(),
             self.failed.len()
         )?;
+        writeln!(
+            f,
+            "budget: {} strict, {} lossy",
+            self.strict,
+            self.runs() - self.strict
+        )?;
         writeln!(f, "medians: {}", self.medians())?;
         writeln!(f, "least:   {}", self.least())?;
         writeln!(
@@ -258,6 +271,9 @@ impl fmt::Display for Sweep {
         }
         for (what, count) in &self.allowed {
             write!(f, "\nallowed: {what}, {count} times")?;
+        }
+        for what in &self.allowed_when_strict {
+            write!(f, "\nalso in strict runs: {what}")?;
         }
         for (seed, done) in &self.idle {
             write!(f, "\nidle: {seed:#x}, {done}")?;
