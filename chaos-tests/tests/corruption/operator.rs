@@ -1,7 +1,5 @@
 //! What the operator of a single node does about an offline partition or an exit: read the message, and run `seedlog recover`.
 
-use std::ops::{Bound, RangeBounds};
-
 use seedlog_core::{
     event::Event,
     logdir::files::{META_PROPERTIES, MetaProperties},
@@ -111,11 +109,8 @@ fn rejected(error: RecoverError) -> Failure {
 /// gap, or with a missing one inside it.
 fn names_gap(disk: &Disk, removed: &str, message: &str) -> bool {
     let named = message.split([':', ' ']).next().unwrap_or_default();
-    let between = (
-        Bound::Excluded(named.min(removed)),
-        Bound::Included(named.max(removed)),
-    );
-    let is_between = |path: &str| path.ends_with(".log") && between.contains(&path);
+    let (low, high) = (named.min(removed), named.max(removed));
+    let is_between = |path: &str| path.ends_with(".log") && low < path && path <= high;
     named.ends_with(".log")
         && named.split('/').next() == removed.split('/').next()
         && !disk.files().iter().any(|(path, _)| is_between(path))
