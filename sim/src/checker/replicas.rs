@@ -111,9 +111,9 @@ impl Replica<'_> {
         let mut report = |check: Check| {
             verdict.check(check.map_err(|it| {
                 it.within(format!(
-                    "{} on broker {} in epoch {}",
-                    probe.partition,
+                    "broker {} {} in epoch {}",
                     node + 1,
+                    probe.partition,
                     probe.leader_epoch
                 ))
             }));
@@ -203,7 +203,7 @@ impl Replica<'_> {
             probe.end,
         );
         ensure!(held <= end.max(model.start(place)), "TruncBelowHW": "a replica never truncates committed records",
-            "it ends at {end}, and had them up to {held}");
+            "the log ends at {end} now, and held committed records up to {held}");
         Ok(())
     }
 
@@ -269,7 +269,7 @@ impl Replica<'_> {
                 "broker {broker} is in the ISR and ends at {end}, below {committed}");
             let safe = log.safe.by(model.counts_flushed(place)).max(start);
             ensure!(!has_committed || safe >= probe.high_watermark, "AckHonest": "a committed record meets the flush policy on every ISR member",
-                "the high watermark is {}, but broker {broker} meets it up to {safe}", probe.high_watermark);
+                "the high watermark is {}, but broker {broker} has it up to {safe}", probe.high_watermark);
         }
         Ok(())
     }
