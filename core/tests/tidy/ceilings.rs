@@ -25,7 +25,7 @@ pub(crate) const TERM_COUNTS: &[(&str, usize)] = &[
     ("core/src/replication", 120),
     ("core/src/storage", 57),
     ("node", 526),
-    ("sim", 967),
+    ("sim", 972),
 ];
 
 pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[

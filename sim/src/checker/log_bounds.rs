@@ -89,6 +89,8 @@ impl LogBounds {
         };
         // Only a sole replica is sure to know the log start offset of its previous epoch.
         let is_only = model.nodes() == 1;
+        // It need not start an epoch after a loss, though.
+        let end = end.filter(|_| !(is_only && model.is_lossy(place)));
         let ends_carry_over = (is_final || is_only) && !model.is_lossy(place);
         for (bound, offset, carries_over) in [
             (Bound::Start, start, is_only),
