@@ -106,6 +106,22 @@ pub(super) fn stale_replica(scenario: Scenario, stream: &mut Stream) -> Scenario
         .lasting_ms(30_000)
 }
 
+/// All nodes crash at once, and one never returns.
+pub(super) fn lost_node(scenario: Scenario, stream: &mut Stream) -> Scenario {
+    let (at, node) = (stream.within(1_000..=3_000), stream.index(3));
+    let mut scenario = scenario
+        .topic("t0", 2, Rule::Durable)
+        .replication(3, 2)
+        .producers(Producers::new(1, Acks::All));
+    for node in 0..3 {
+        let down_ms = stream.magnitude(1..=1_000);
+        scenario = scenario.fault_at(at, Fault::Crash { node, down_ms });
+    }
+    scenario
+        .fault_at(at, Fault::NeverReturn { node })
+        .lasting_ms(5_000)
+}
+
 /// The only replica of a partition is lost.
 pub(super) fn only_replica(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let fault = Fault::Damage {

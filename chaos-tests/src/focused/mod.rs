@@ -48,6 +48,7 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x41, "repair", healing::repair),
     cluster(0x42, "false-alarms", healing::false_alarms),
     cluster(0x43, "stale-replica", healing::stale_replica),
+    cluster(0x44, "lost-node", healing::lost_node),
     cluster(0x10, "coordinator-restart", clients::coordinator_restart),
     cluster(0x11, "isr-churn", replication::isr_churn),
     cluster(0x12, "late-requests", replication::late_requests),
