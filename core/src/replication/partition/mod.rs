@@ -236,11 +236,10 @@ impl Partition {
         offset: Offset,
         effects: &mut Effects,
     ) {
-        let reason = self
-            .start_reason
-            .take()
-            .unwrap_or(StartReason::DeleteRecords);
+        let reason = self.start_reason.take();
+        let reason = reason.unwrap_or(StartReason::DeleteRecords);
         self.log.delete_before(log, offset, reason);
+        self.high_watermark = self.high_watermark.max(self.log.start());
         self.settle(log, effects);
     }
 
