@@ -56,7 +56,10 @@ impl Places {
     pub fn place(&self, partition: &TopicPartition) -> Option<Place> {
         self.partitions
             .iter()
-            .position(|known| known.partition == *partition)
+            .position(|known| {
+                known.partition.partition == partition.partition
+                    && known.partition.topic == partition.topic
+            })
             .map(Place)
     }
 
@@ -210,7 +213,14 @@ pub fn real(partition: &TopicPartition) -> TopicPartition {
 /// Returns the folder of a partition that checkers name.
 #[must_use]
 pub fn folder(partition: &TopicPartition) -> String {
-    real(partition).to_string()
+    // Checkers call this after most steps.
+    let topic = partition
+        .topic
+        .as_str()
+        .split(MARK)
+        .next()
+        .unwrap_or_default();
+    [topic, "-", &partition.partition.to_string()].concat()
 }
 
 #[cfg(test)]

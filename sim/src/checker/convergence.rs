@@ -115,11 +115,18 @@ pub(crate) fn check_converged(model: &Ghost) -> Check {
             it.within(model.places().partition(place))
         })?;
     }
-    // After a loss, a move may wait for an operator to choose a history.
+    // After a loss, that partition's move may wait for an operator to choose a history, and the balancer with it.
     let has_lost =
         model.places().all().any(|it| model.is_lossy(it)) || model.has_exceeded_one_disk();
     if model.is_whole() && !has_lost {
         check_assignments(model)?;
+    } else if model.is_whole() {
+        for place in model.places().all().filter(|it| {
+            !model.is_lossy(*it) && model.must_have_leader(*it) && model.can_go_on(*it)
+        }) {
+            let state = model.committed_state(place);
+            ensure!(state.is_none_or(|it| it.adding_replicas.is_empty()), "ReplicaMoves": "a reassignment completes", "{state:?}");
+        }
     }
     Ok(())
 }

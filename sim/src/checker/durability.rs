@@ -15,7 +15,10 @@ use super::{Cause, Checker, Seen, Verdict};
 use crate::{
     batch::BatchHeader,
     digest::Digest,
-    disk::{BatchMark, Disk, segments::intact_prefix},
+    disk::{
+        BatchMark, Disk,
+        oracle::{intact_prefix, recoverable},
+    },
     ghost::{Ghost, marks_from},
     history::{Acks, Note, Outcome, Place, WriteId},
     time::SimTime,
@@ -259,21 +262,6 @@ impl Replicas<'_> {
         }
         missing
     }
-}
-
-/// Returns the batches before the first hole. A hole among records that may be deleted, but are not yet, also ends the log.
-fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -> Vec<BatchMark> {
-    // Deletion removes whole segments, so an oldest one that lacks its first batch begins with a hole.
-    let oldest = disk.segments_in(directory).next();
-    let first = oldest
-        .and_then(|id| disk.batches(id).first())
-        .filter(|batch| batch.at == 0)
-        .map_or(0, |batch| batch.base);
-    intact_prefix(
-        disk,
-        directory,
-        first.max(deletable.start).min(deletable.end),
-    )
 }
 
 fn contains(log: &[BatchMark], (base, digest): BatchId) -> bool {

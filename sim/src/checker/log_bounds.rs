@@ -17,6 +17,8 @@ use crate::{
 pub(super) struct LogBounds {
     /// When a client first heard of each higher offset.
     heard: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
+    /// When `heard` last took in the losses of a sole broker.
+    losses_read: BTreeMap<Place, SimTime>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,9 +91,10 @@ impl LogBounds {
         };
         // Only a sole replica is sure to know the log start offset of its previous epoch.
         let is_only = model.nodes() == 1;
-        // It need not start an epoch after a loss, though.
-        let end = end.filter(|_| !(is_only && model.is_lossy(place)));
-        let ends_carry_over = (is_final || is_only) && !model.is_lossy(place);
+        let ends_carry_over = is_only || is_final && !model.is_lossy(place);
+        if is_only && !self.forget_lost(model, place, cause) {
+            return Ok(());
+        }
         for (bound, offset, carries_over) in [
             (Bound::Start, start, is_only),
             (Bound::End, end, ends_carry_over),
@@ -118,6 +121,27 @@ impl LogBounds {
         Ok(())
     }
 
+    /// A sole broker need not start an epoch after an allowed loss, so its known ends fall to the first lost offset. Returns
+    /// whether the response is newer than every loss.
+    fn forget_lost(&mut self, model: &Ghost, place: Place, cause: Option<&Cause<'_>>) -> bool {
+        let Some(left) = cause
+            .map(|it| it.left)
+            .filter(|it| model.lost_since(place, *it).is_none())
+        else {
+            return false;
+        };
+        let since = self.losses_read.insert(place, left).unwrap_or_default();
+        if let Some(lost) = model.lost_since(place, since) {
+            let ends = self
+                .heard
+                .iter_mut()
+                .filter(|(key, _)| key.0 == place && key.1 != Bound::Start);
+            ends.flat_map(|(_, heard)| heard)
+                .for_each(|(_, end)| *end = lost.min(*end));
+        }
+        true
+    }
+
     fn hear_acknowledgement(
         &mut self,
         model: &Ghost,
@@ -128,6 +152,7 @@ impl LogBounds {
         if let Some(write) = model.write(id).filter(|it| it.acks == Acks::All)
             && let Some(((acked, _), epoch)) =
                 write.acked.zip(leader_epoch(model, write.place, cause))
+            && (model.nodes() > 1 || self.forget_lost(model, write.place, cause))
         {
             let end = acked.base + i64::from(write.values.count);
             self.hear((write.place, Bound::Acknowledged, epoch), now, end);

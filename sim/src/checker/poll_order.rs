@@ -44,7 +44,10 @@ impl Checker for PollOrder {
                 let highest = self.starts.entry(place).or_default();
                 *highest = start.max(*highest);
             }
-            Note::Reset { place, at } if at < model.start(place) || model.is_lossy(place) => {
+            Note::Reset { place, at }
+                if at < model.start(place)
+                    || model.first_lost(place).is_some_and(|lost| lost <= at) =>
+            {
                 self.positions.remove(&(client, place));
             }
             Note::Reset { place, .. } if cause.is_some_and(|it| is_deposed(model, place, &it)) => {

@@ -2,7 +2,7 @@
 
 use super::{Cluster, Status};
 use crate::{
-    disk::segments::intact_prefix,
+    disk::oracle::intact_end,
     history::Place,
     plan::{Audit, Fault, Order},
 };
@@ -18,12 +18,13 @@ pub(crate) fn enforce(cluster: &mut Cluster) {
 pub(super) fn may_destroy(cluster: &Cluster, node: usize) -> bool {
     let model = cluster.jury.ghost();
     let is_complete = |other: usize, place: Place| {
-        let start = model.start(place);
-        let log = intact_prefix(cluster.disk(other), &model.places().folder(place), start);
-        let kept = log
-            .iter()
-            .take_while(|it| it.durable.is_some() || !model.is_durable(place));
-        kept.last().map_or(start, |it| start.max(it.last + 1)) >= model.committed_end(place)
+        let (disk, directory) = (cluster.disk(other), model.places().folder(place));
+        intact_end(
+            disk,
+            &directory,
+            model.start(place),
+            model.is_durable(place),
+        ) >= model.committed_end(place)
     };
     let survives = |place: Place| {
         let mut others = model

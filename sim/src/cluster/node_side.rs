@@ -54,7 +54,7 @@ impl Cluster {
         match guard(|| release.start(&seat, identity, local)) {
             Ok(machine) => {
                 self.hosts[node].machine = Some(machine);
-                self.drain(node);
+                self.drain(node, true);
             }
             Err(message) => self.panicked(node, &message),
         }
@@ -81,8 +81,9 @@ impl Cluster {
         }
         self.tally.inputs += 1;
         fold_input(&mut self.engine, node, &input);
+        let may_change_logs = !matches!(input, Input::Sent { .. });
         match guard(|| machine.handle(local, input)) {
-            Ok(()) => self.drain(node),
+            Ok(()) => self.drain(node, may_change_logs),
             Err(message) => self.panicked(node, &message),
         }
     }
@@ -145,7 +146,7 @@ impl Cluster {
             self.fire(index);
             return;
         }
-        self.notice_lies(node);
+        notice_lies(self, node);
         match event {
             DeviceEvent::Complete(completion) => self.complete(node, completion),
             DeviceEvent::Later(at) => self.engine.schedule(at, Happening::Device { node, ticket }),
@@ -344,7 +345,7 @@ impl Cluster {
     }
 
     /// Takes all outputs of a machine and does what they want.
-    fn drain(&mut self, node: usize) {
+    fn drain(&mut self, node: usize, mut needs_check: bool) {
         let incarnation = self.hosts[node].incarnation;
         loop {
             let Some(machine) = self.hosts[node].machine.as_mut() else {
@@ -359,12 +360,15 @@ impl Cluster {
                 }
             };
             self.perform(node, output);
+            needs_check = true;
             // A fault may strike in the middle: the rest of the outputs dies with the process.
             if self.hosts[node].incarnation != incarnation {
                 return;
             }
         }
-        self.look(node);
+        if needs_check {
+            self.look(node);
+        }
         self.arm(node);
     }
 
@@ -623,15 +627,6 @@ impl Cluster {
         self.return_after(node, nanos);
     }
 
-    fn notice_lies(&mut self, node: usize) {
-        let tally = self.hosts[node].device.tally();
-        let lies = tally.lies + tally.lost_writes;
-        if lies > self.hosts[node].lies_seen {
-            self.hosts[node].lies_seen = lies;
-            self.node_changed(node, NodeChange::Lied);
-        }
-    }
-
     pub(super) fn log_view(&self, node: usize) -> ghost::LogView {
         ghost::view(self.jury.ghost().places(), &self.hosts[node].device.disk)
     }
@@ -642,3 +637,12 @@ const PREFIX: usize = 4;
 /// How often the pause before a restart doubles.
 const BACKOFF_DOUBLINGS_MAX: u32 = 3;
 const SPINS_MAX: u32 = 10_000;
+
+fn notice_lies(cluster: &mut Cluster, node: usize) {
+    let tally = cluster.hosts[node].device.tally();
+    let lies = tally.lies + tally.lost_writes;
+    if lies > cluster.hosts[node].lies_seen {
+        cluster.hosts[node].lies_seen = lies;
+        cluster.node_changed(node, NodeChange::Lied);
+    }
+}

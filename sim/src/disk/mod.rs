@@ -22,9 +22,9 @@ mod journal;
 mod lane;
 mod ledger;
 mod loss;
+pub(crate) mod oracle;
 mod outage;
 mod rollback;
-pub(crate) mod segments;
 #[cfg(test)]
 mod tests;
 mod tree;

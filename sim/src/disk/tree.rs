@@ -51,6 +51,8 @@ pub(super) struct Tree {
     edits: Vec<Edit>,
     /// Inodes that may have lost their name. Only these can be freed.
     relinked: BTreeSet<InodeId>,
+    /// How many of them the last sweep had to keep.
+    unfreed: usize,
 }
 
 impl Tree {
@@ -60,6 +62,7 @@ impl Tree {
             next: ROOTS,
             edits: Vec::new(),
             relinked: BTreeSet::new(),
+            unfreed: 0,
         };
         for dir in 0..log_dirs {
             tree.inodes
@@ -220,7 +223,10 @@ impl Tree {
             });
         }
         self.edits.retain(|edit| !edit.items.is_empty());
-        self.sweep();
+        // A sweep per fsync would be quadratic in the unsynced deletions of other directories.
+        if self.relinked.len() > 2 * self.unfreed {
+            self.sweep();
+        }
     }
 
     /// Whether a power loss could change any entry.
@@ -337,6 +343,7 @@ impl Tree {
                 candidates.extend(entries.into_values());
             }
         }
+        self.unfreed = self.relinked.len();
     }
 
     /// Returns all files that have a name, with their folder's name and their own, in order of path.

@@ -7,7 +7,10 @@ use seedlog_core::ids::{Epoch, NodeId};
 
 use super::{batches::Batches, marks_from};
 use crate::{
-    disk::{BatchMark, Disk},
+    disk::{
+        BatchMark, Disk,
+        oracle::{SafeEnds, safe_ends},
+    },
     node::PartitionProbe,
     places,
     time::SimTime,
@@ -392,49 +395,4 @@ impl Copy {
             self.isr.clone_from(&probe.isr);
         }
     }
-}
-
-/// One past the last offset before which all records of a folder are in the page cache, and durable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct SafeEnds {
-    /// In the page cache.
-    pub written: i64,
-    /// Durable.
-    pub durable: i64,
-}
-
-impl SafeEnds {
-    /// Returns the end that a flush rule wants.
-    #[must_use]
-    pub const fn by(self, durable: bool) -> i64 {
-        if durable { self.durable } else { self.written }
-    }
-}
-
-/// Returns up to where a folder's records are safe.
-#[must_use]
-pub fn safe_ends(disk: &Disk, folder: &str) -> SafeEnds {
-    let mut ends = SafeEnds::default();
-    let mut is_durable = true;
-    for segment in disk.tail_segments(folder) {
-        let marks = disk.batches(segment);
-        let Some(last) = marks.last() else { continue };
-        // A torn write can zero the last batch's base offset, which no checksum covers.
-        let latest = marks.iter().rev().take(2).map(|mark| mark.last + 1);
-        ends.written = latest.fold(ends.written, i64::max);
-        if !is_durable {
-            continue;
-        }
-        // What is durable of a file is its front.
-        is_durable = last.durable.is_some();
-        let durable = if is_durable {
-            marks.len()
-        } else {
-            marks.partition_point(|mark| mark.durable.is_some())
-        };
-        if let Some(mark) = durable.checked_sub(1).and_then(|last| marks.get(last)) {
-            ends.durable = mark.last + 1;
-        }
-    }
-    ends
 }

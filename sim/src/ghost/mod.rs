@@ -36,8 +36,8 @@ mod setting;
 mod settings;
 mod voters;
 
-pub use crate::disk::segments::marks_from;
-pub use copies::{Committed, Copy, InSync, SafeEnds, safe_ends};
+pub use crate::disk::oracle::{SafeEnds, marks_from, safe_ends};
+pub use copies::{Committed, Copy, InSync};
 pub use excuse::Excuse;
 pub use promise::Promise;
 pub(crate) use voters::Voters;

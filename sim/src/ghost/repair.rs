@@ -4,7 +4,10 @@ use seedlog_core::event::{Event, OfflineReason};
 
 use super::{Ghost, holders::Since};
 use crate::{
-    disk::{Disk, segments::intact_prefix},
+    disk::{
+        Disk,
+        oracle::{intact_end, intact_prefix},
+    },
     history::Place,
     time::SimTime,
 };
@@ -57,12 +60,16 @@ impl Ghost {
     /// A fault changed a replica's segments. It has lost everything from its first hole on, or from a stale batch that a restore
     /// brought back.
     pub(super) fn see_corruption(&mut self, at: SimTime, node: usize, place: Place, disk: &Disk) {
-        let log = intact_prefix(disk, &self.places.folder(place), self.start(place));
+        let directory = self.places.folder(place);
+        let log = intact_prefix(disk, &directory, self.start(place));
         let stale = log.iter().find(|batch| {
             let committed = self.committed_at(place, batch.base);
             committed.is_some_and(|committed| !committed.is(batch))
         });
-        let from = stale.map_or_else(|| self.intact_end(place, disk), |batch| batch.base);
+        let from = stale.map_or_else(
+            || intact_end(disk, &directory, self.start(place), false),
+            |batch| batch.base,
+        );
         let known = &mut self.known[place.0];
         known.damaged.insert(node);
         known.unseen.insert(node);
@@ -72,13 +79,6 @@ impl Ghost {
         }
     }
 
-    fn intact_end(&self, place: Place, disk: &Disk) -> i64 {
-        let log = intact_prefix(disk, &self.places.folder(place), self.start(place));
-        log.last()
-            .map_or(0, |mark| mark.last + 1)
-            .max(self.start(place))
-    }
-
     /// Checks a corrupt replica at its first append after it reopened, which is at `base`; returns whether that ends its
     /// exemption.
     pub(crate) fn see_repair(&mut self, node: usize, place: Place, base: i64, disk: &Disk) -> bool {
@@ -86,7 +86,7 @@ impl Ghost {
             return false;
         }
         let directory = self.places.folder(place);
-        let end = self.intact_end(place, disk);
+        let end = intact_end(disk, &directory, self.start(place), false);
         let is_intact = |id: &_| {
             let last = disk.batches(*id).last();
             last.is_none_or(|mark| mark.last < end)

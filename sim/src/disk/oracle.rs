@@ -1,4 +1,6 @@
-//! Lists the log segments of a directory. Checkers do so after most steps, so they start from the newest.
+//! The disk oracle: which batches of a log are intact, and which are durable. The injector, the model and the checkers all read it.
+
+use std::ops::Range;
 
 use super::{BatchMark, Disk, InodeId, ledger::Ledger};
 
@@ -76,4 +78,73 @@ pub(crate) fn intact_prefix(disk: &Disk, directory: &str, start: i64) -> Vec<Bat
         follows
     });
     prefix.copied().collect()
+}
+
+/// Returns the end of the [`intact_prefix`], or of its fsynced part.
+pub(crate) fn intact_end(disk: &Disk, directory: &str, start: i64, only_durable: bool) -> i64 {
+    let log = intact_prefix(disk, directory, start);
+    let kept = log
+        .iter()
+        .take_while(|it| it.durable.is_some() || !only_durable);
+    kept.last().map_or(start, |it| start.max(it.last + 1))
+}
+
+/// Returns the batches before the first hole. A hole among records that may be deleted, but are not yet, also ends the log.
+pub(crate) fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -> Vec<BatchMark> {
+    // Deletion removes whole segments, so an oldest one that lacks its first batch begins with a hole.
+    let oldest = disk.segments_in(directory).next();
+    let first = oldest
+        .and_then(|id| disk.batches(id).first())
+        .filter(|batch| batch.at == 0)
+        .map_or(0, |batch| batch.base);
+    intact_prefix(
+        disk,
+        directory,
+        first.max(deletable.start).min(deletable.end),
+    )
+}
+
+/// One past the last offset before which all records of a log are in the page cache, and durable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SafeEnds {
+    /// In the page cache.
+    pub written: i64,
+    /// Durable.
+    pub durable: i64,
+}
+
+impl SafeEnds {
+    /// Returns the end that a flush rule wants.
+    #[must_use]
+    pub const fn by(self, durable: bool) -> i64 {
+        if durable { self.durable } else { self.written }
+    }
+}
+
+/// Returns the ends of a log without holes. It reads only the unsynced tail, so checkers can call it after every step.
+#[must_use]
+pub fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
+    let mut ends = SafeEnds::default();
+    let mut is_durable = true;
+    for segment in disk.tail_segments(directory) {
+        let marks = disk.batches(segment);
+        let Some(last) = marks.last() else { continue };
+        // A torn write can zero the last batch's base offset, which no checksum covers.
+        let latest = marks.iter().rev().take(2).map(|mark| mark.last + 1);
+        ends.written = latest.fold(ends.written, i64::max);
+        if !is_durable {
+            continue;
+        }
+        // What is durable of a file is its front.
+        is_durable = last.durable.is_some();
+        let durable = if is_durable {
+            marks.len()
+        } else {
+            marks.partition_point(|mark| mark.durable.is_some())
+        };
+        if let Some(mark) = durable.checked_sub(1).and_then(|last| marks.get(last)) {
+            ends.durable = mark.last + 1;
+        }
+    }
+    ends
 }
