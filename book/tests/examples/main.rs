@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails, fails its test")]
 
+mod balance;
 mod billing;
 mod cache;
 mod client;
@@ -93,5 +94,14 @@ fn retry_after_maybe_written_is_found_within_20_seeds_and_replays() {
             ", beyond ",
             "delivery.timeout.ms expired",
         ],
+    );
+}
+
+#[test]
+#[ignore = "slow: .ci/long slow-tests"]
+fn zombie_between_a_read_and_a_write_is_found_within_20_seeds_and_replays() {
+    assert_found_and_replayed(
+        "balance::buggy_form",
+        &["the balances are wrong", "paused for", ", beyond "],
     );
 }

@@ -1,6 +1,7 @@
 //! The test body or an application instance: a madsim node, and the runtime that its client sees.
 
 use std::{
+    cell::Cell,
     collections::BTreeSet,
     fmt,
     future::poll_fn,
@@ -99,6 +100,8 @@ pub(super) struct Process {
     pub(super) endpoints: Vec<(ClientId, Arc<dyn Control>)>,
     /// The timeouts of all clients that it has made.
     pub(super) timeouts: BTreeSet<Timeout>,
+    /// It has waited for something other than its clients.
+    pub(super) has_own_steps: Cell<bool>,
     /// It returned `Ok`.
     pub(super) is_finished: bool,
     /// How often it returned an error, and the last one.
@@ -121,6 +124,7 @@ impl Process {
             }),
             endpoints: Vec::new(),
             timeouts: BTreeSet::new(),
+            has_own_steps: Cell::new(false),
             is_finished: false,
             errors: (0, String::new()),
         }
@@ -267,6 +271,9 @@ impl Simulated {
             self.watchdog.progress().process = Some(Arc::clone(&self.name));
             let polled = guard(|| task.as_mut().poll(context));
             self.watchdog.progress().process = None;
+            if matches!(polled, Ok(Poll::Pending)) && self.pid.index != TEST {
+                world::on_yield(self.pid);
+            }
             polled?.map(Ok)
         });
         if let Err(message) = result.await {

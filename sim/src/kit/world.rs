@@ -39,6 +39,7 @@ thread_local! {
 pub(super) enum Request {
     Drive(Endpoint),
     Step(String),
+    OwnStep,
     Exit(Result<(), String>),
 }
 
@@ -93,6 +94,27 @@ pub(super) fn with<T>(work: impl FnOnce(&mut World) -> T) -> T {
 pub(super) fn post(pid: Pid, request: Request) {
     MAILBOX.with_borrow_mut(|mailbox| mailbox.push_back((pid, request)));
     wake();
+}
+
+/// A task of an application waits. With no call to a client pending, that is for a step of its own.
+pub(super) fn on_yield(pid: Pid) {
+    let has_new_client =
+        MAILBOX.with_borrow(|mailbox| mailbox.iter().any(|it| matches!(it.1, Request::Drive(_))));
+    WORLD.with_borrow(|world| {
+        let world = world.as_ref().expect("tasks run inside their world");
+        let process = &world.processes[pid.index];
+        if !has_new_client
+            && process
+                .endpoints
+                .iter()
+                .all(|(_, it)| it.pending_calls().is_none())
+        {
+            process.has_own_steps.set(true);
+            if world.awaits_own_step(pid.index) {
+                post(pid, Request::OwnStep);
+            }
+        }
+    });
 }
 
 /// Does everything that is due. Returns when the next turn is, or `None` once the run is over.
@@ -223,6 +245,7 @@ impl World {
                     self.record(pid.index, text);
                     self.on_step(pid.index);
                 }
+                Request::OwnStep => self.on_own_step(pid.index),
                 Request::Exit(result) => self.on_exit(pid.index, result),
             }
         }

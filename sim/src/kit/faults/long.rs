@@ -41,6 +41,8 @@ pub(super) struct Aimed {
     timeout: Timeout,
     /// How many more responses (for a lease) or calls it lets pass.
     skips: u64,
+    /// It counts the waits outside the client, such as for a database, instead of responses.
+    is_between_steps: bool,
     /// From then on it needs no event.
     overdue_at: SimTime,
     action: Action,
@@ -89,9 +91,10 @@ impl World {
         let timeout = timeouts[(long.turn % timeouts.len() as u64) as usize];
         long.turn = long.turn.wrapping_add(1);
         let victim = Victim::Application(*process);
-        Some(Aimed {
+        let mut aimed = Aimed {
             process: *process,
             timeout,
+            is_between_steps: false,
             // The next response of an idle consumer brings records, which a zombie then processes late.
             skips: if stream.one_in(3) {
                 stream.within(1..=5)
@@ -111,20 +114,41 @@ impl World {
                 outlasts: Some(timeout.setting),
             },
             lead_ms: stream.within(0..=LEAD_MS_MAX),
-        })
+        };
+        if timeout.is_lease && self.processes[*process].has_own_steps.get() && !stream.one_in(4) {
+            (aimed.is_between_steps, aimed.action, aimed.skips) =
+                (true, Action::Pause(victim), stream.within(0..=5));
+        }
+        Some(aimed)
+    }
+
+    /// Whether a fault counts the waits of a process outside its client.
+    pub(in crate::kit) fn awaits_own_step(&self, index: usize) -> bool {
+        self.faults
+            .long
+            .aimed
+            .iter()
+            .any(|it| it.process == index && it.is_between_steps)
+    }
+
+    pub(in crate::kit) fn on_own_step(&mut self, index: usize) {
+        self.strike(index, |it| it.is_between_steps);
+    }
+
+    pub(super) fn on_response(&mut self, index: usize) {
+        self.strike(index, |it| it.timeout.is_lease && !it.is_between_steps);
     }
 
     /// A process has called a client that has these timeouts.
     pub(in crate::kit) fn on_call(&mut self, index: usize, timeouts: &[Timeout]) {
-        self.strike(index, |timeout| {
-            !timeout.is_lease && timeouts.contains(timeout)
+        self.strike(index, |it| {
+            !it.timeout.is_lease && timeouts.contains(&it.timeout)
         });
     }
 
     /// Counts an event for the faults that wait for it, and injects the first that is due.
-    pub(super) fn strike(&mut self, index: usize, waits_for_it: impl Fn(&Timeout) -> bool) {
-        let Some(position) =
-            self.find_aimed(|aimed| aimed.process == index && waits_for_it(&aimed.timeout))
+    fn strike(&mut self, index: usize, waits_for_it: impl Fn(&Aimed) -> bool) {
+        let Some(position) = self.find_aimed(|aimed| aimed.process == index && waits_for_it(aimed))
         else {
             return;
         };

@@ -221,7 +221,7 @@ impl World {
         if fired.is_some() {
             self.inject(&Action::Crash(Victim::Application(index)), fired);
         }
-        self.strike(index, |timeout| timeout.is_lease);
+        self.on_response(index);
     }
 
     /// Each fault has its own stream, so dropping one leaves the others as they were.
