@@ -90,6 +90,10 @@ class Cluster:
         """Handles a request, and closes the connection instead of sending the response."""
         return self._inject("drop-response", broker, options)
 
+    def reject_produce(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
+        """Fails a Produce request with INVALID_RECORD, which clients do not retry."""
+        return self._inject("reject-produce", broker, options)
+
     def hold_request(self, broker: int | None = None, **options: Keywords[FaultOptions]) -> Fault:
         """Delays requests until the fault ends."""
         return self._inject("hold-request", broker, options)

@@ -3,7 +3,7 @@
 use std::{net::TcpStream, time::Duration};
 
 use seedlog::{
-    client::{Client, Record, Topic, connect},
+    client::{Client, ErrorCode, Record, Topic, connect},
     embedded::Cluster,
     faults::{Action, Fault},
 };
@@ -182,4 +182,22 @@ fn an_invalid_fault_is_named() {
     assert!(idle().unwrap_err().to_string().contains("limit of 1024"));
     cluster.heal(faults[7]);
     idle().unwrap();
+}
+
+#[tokio::test]
+async fn a_rejected_record_is_not_appended_and_its_producer_goes_on() {
+    let (cluster, client, _) = start(1).await;
+    let fault = Fault::new(Action::RejectProduce);
+    assert!(cluster.inject(fault.clone().api("Fetch")).is_err());
+    cluster.inject(fault.nth(2)).unwrap();
+    let producer = client.producer().unwrap();
+    for (value, expected) in [
+        ("a", None),
+        ("b", Some(ErrorCode::InvalidRecord)),
+        ("c", None),
+    ] {
+        let result = producer.send(Record::new("t", value)).await;
+        assert_eq!(result.err().and_then(|error| error.code()), expected);
+    }
+    assert_eq!(values(&client).await, ["first", "a", "c"]);
 }

@@ -16,13 +16,15 @@ use seedlog_core::{
     ids::ConnectionId,
     protocol::Listener,
     recording::Call,
-    storage::{Frame, Part},
+    storage::Frame,
     time::{Instant, Now},
 };
 
 use super::{
-    FaultId, Registry,
+    Action, FaultId, Registry,
+    header::{Header, correlation_id},
     registry::{Hold, Message},
+    rejection,
 };
 use crate::{Machine, recording::RecordedBroker};
 
@@ -37,6 +39,14 @@ pub trait Observer: Debug + Send + Sync {
     /// Takes a request. Returns a callback if it needs the response too.
     fn on_request(self: Arc<Self>, broker: i32, listener: u16, frame: &Bytes)
     -> Option<OnResponse>;
+
+    /// Takes a request that a fault holds. If it is delivered later, `on_request` follows.
+    fn on_held(&self, _broker: i32, _listener: u16, _frame: &Bytes) {}
+
+    /// Returns a token that an accepted connection keeps until it closes.
+    fn on_connected(&self, _listener: u16) -> Option<Arc<()>> {
+        None
+    }
 }
 
 /// Takes the response, and whether it is sent to the client.
@@ -70,48 +80,15 @@ struct Connection {
     outbound: VecDeque<(Frame, Option<OnResponse>)>,
     outbound_hold: Option<FaultId>,
     is_paused_by_broker: bool,
+    _token: Option<Arc<()>>,
 }
 
 struct InFlight {
     correlation_id: i32,
     api: i16,
     on_response: Option<OnResponse>,
-}
-
-struct Header<'a> {
-    api: i16,
-    correlation_id: i32,
-    client_id: &'a [u8],
-}
-
-impl<'a> Header<'a> {
-    /// Returns `None` for a malformed frame, and for the request of another broker.
-    fn of_client(frame: &'a [u8]) -> Option<Self> {
-        let ([k0, k1, _, _, c0, c1, c2, c3, l0, l1], rest) = frame.split_first_chunk()?;
-        let client_id = rest.get(..usize::try_from(i16::from_be_bytes([*l0, *l1])).unwrap_or(0))?;
-        let node = client_id.strip_prefix(b"broker-").map(|id| {
-            id.strip_suffix(b"-txn")
-                .or_else(|| id.strip_suffix(b"-monitor"))
-                .unwrap_or(id)
-        });
-        let is_broker = node.is_some_and(|id| id.iter().all(u8::is_ascii_digit));
-        (!is_broker).then_some(Self {
-            api: i16::from_be_bytes([*k0, *k1]),
-            correlation_id: i32::from_be_bytes([*c0, *c1, *c2, *c3]),
-            client_id,
-        })
-    }
-}
-
-fn correlation_id(response: &Frame) -> Option<i32> {
-    let head = match response {
-        Frame::Whole(bytes) => bytes,
-        Frame::Parts(parts) => match parts.first()? {
-            Part::Bytes(bytes) => bytes,
-            Part::File(_) => return None,
-        },
-    };
-    Some(i32::from_be_bytes(*head.get(4..)?.first_chunk()?))
+    /// Sent in place of the broker's response.
+    rejection: Option<Bytes>,
 }
 
 impl Injector {
@@ -175,10 +152,14 @@ impl Injector {
             Some((fault, action)) if action.is_hold() => {
                 connection.inbound.push_back(frame.clone());
                 connection.inbound_hold = Some(fault);
+                if let Some(observer) = &self.observer {
+                    observer.on_held(self.id, connection.endpoint, frame);
+                }
                 self.holding.insert(id);
                 self.outputs
                     .push_back(Output::PauseReading { connection: id });
             }
+            Some((_, Action::RejectProduce)) => self.reject(id, frame),
             Some(_) => self.reset(id),
             None if self.is_alive() => {
                 self.track(id, frame);
@@ -187,6 +168,23 @@ impl Injector {
             None => {}
         }
         false
+    }
+
+    fn reject(&mut self, connection: ConnectionId, frame: &Bytes) {
+        let Some((bytes, response)) = rejection::frames(frame) else {
+            return self.reset(connection);
+        };
+        self.track(connection, frame);
+        let requests = self
+            .connections
+            .get_mut(&connection)
+            .map(|it| &mut it.in_flight);
+        requests
+            .and_then(VecDeque::back_mut)
+            .expect("the request is tracked")
+            .rejection = Some(response);
+        self.broker
+            .handle(self.now, Input::Frame { connection, bytes });
     }
 
     /// Remembers a request that the broker is about to handle.
@@ -204,6 +202,7 @@ impl Injector {
         connection.in_flight.push_back(InFlight {
             correlation_id: header.correlation_id,
             api: header.api,
+            rejection: None,
             on_response: observer
                 .and_then(|observer| observer.on_request(self.id, connection.endpoint, frame)),
         });
@@ -220,6 +219,8 @@ impl Injector {
             .position(|request| Some(request.correlation_id) == correlation_id);
         let request =
             position.and_then(|position| connection.in_flight.drain(..=position).next_back());
+        let rejection = request.as_ref().and_then(|it| it.rejection.clone());
+        let frame = rejection.map_or(frame, Frame::Whole);
         let is_queued = !connection.outbound.is_empty();
         let hit = request.as_ref().filter(|_| !is_queued).and_then(|request| {
             self.registry.on_message(&Message {
@@ -339,10 +340,12 @@ impl Injector {
     }
 
     fn open(&mut self, id: ConnectionId, endpoint: u16) {
+        let observer = self.observer.as_ref().filter(|_| !id.is_dialled());
         self.connections.insert(
             id,
             Connection {
                 endpoint,
+                _token: observer.and_then(|it| it.on_connected(endpoint)),
                 ..Connection::default()
             },
         );

@@ -13,10 +13,12 @@
 //! # Ok::<(), seedlog::embedded::Error>(())
 //! ```
 
+mod header;
 #[doc(hidden)]
 pub mod http;
 mod injector;
 mod registry;
+mod rejection;
 mod supervisor;
 
 use std::time::Duration;
@@ -51,10 +53,12 @@ pub enum Action {
     Partition,
     /// Stalls the other brokers' connections to a broker, so that they cannot replicate from it. It keeps its leaderships.
     HoldReplication,
+    /// Fails a Produce request with INVALID_RECORD, which clients do not retry. Nothing is appended.
+    RejectProduce,
 }
 
 impl Action {
-    const NAMES: [(Self, &str); 8] = [
+    const NAMES: [(Self, &str); 9] = [
         (Self::DropRequest, "drop-request"),
         (Self::DropResponse, "drop-response"),
         (Self::HoldRequest, "hold-request"),
@@ -63,6 +67,7 @@ impl Action {
         (Self::Pause, "pause"),
         (Self::Partition, "partition"),
         (Self::HoldReplication, "hold-replication"),
+        (Self::RejectProduce, "reject-produce"),
     ];
 
     const fn affects_broker(self) -> bool {
@@ -96,7 +101,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// A drop hits the next request, and a hold every request. An action on a broker needs [`Self::broker`] and starts at once,
+    /// A drop or a rejection hits the next request, and a hold every request. An action on a broker needs [`Self::broker`] and starts at once,
     /// unless [`Self::api`] or [`Self::client_id`] gives it a trigger.
     pub const fn new(action: Action) -> Self {
         Self {
@@ -171,6 +176,15 @@ impl Fault {
         } else if self.is_immediate() && (self.broker.is_none() || self.nth > 1) {
             "an action on a broker needs an api as its trigger, or else a broker and no nth"
                 .to_owned()
+        } else if self.action == Action::RejectProduce {
+            if self
+                .api
+                .as_ref()
+                .is_none_or(|api| api.eq_ignore_ascii_case("Produce"))
+            {
+                return Ok(Some(ApiKey::Produce.key()));
+            }
+            "reject-produce matches only Produce: remove api".to_owned()
         } else if let Some(name) = &self.api {
             match ApiKey::ALL
                 .iter()

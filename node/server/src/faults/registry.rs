@@ -93,7 +93,7 @@ impl Entry {
     fn has_ended(&self) -> bool {
         let is_drop = matches!(
             self.fault.action,
-            Action::DropRequest | Action::DropResponse
+            Action::DropRequest | Action::DropResponse | Action::RejectProduce
         );
         let timer = self.first_hit.zip(self.fault.duration);
         self.end.is_some()

@@ -80,6 +80,11 @@ public final class SeedlogCluster implements BeforeAllCallback, BeforeEachCallba
         return inject("drop-response", target);
     }
 
+    /** Fails a Produce request with INVALID_RECORD, which clients do not retry. */
+    public Fault rejectProduce(Target target) {
+        return inject("reject-produce", target);
+    }
+
     /** Delays requests until the fault ends. */
     public Fault holdRequest(Target target) {
         return inject("hold-request", target);
