@@ -176,6 +176,15 @@ fn because(error: &Option<io::Error>) -> String {
 }
 
 impl Bootstrap {
+    /// For a plaintext cluster that this process runs.
+    pub(super) fn of_own(addresses: &str, timeout_ms: u64) -> Self {
+        Self {
+            bootstrap_server: servers(addresses).expect("bound addresses are valid"),
+            timeout_ms: Some(timeout_ms),
+            command_config: None,
+        }
+    }
+
     pub(super) fn client(&self, purpose: &str) -> Result<ClientConfig, CommandError> {
         let addresses = self.bootstrap_server.addresses.clone();
         let name = format!("seedlog-{purpose}");

@@ -39,7 +39,7 @@ pub(super) enum UserCommand {
 
 /// The discriminant is Kafka's code.
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Mechanism {
+pub(super) enum Mechanism {
     #[value(name = "SCRAM-SHA-256")]
     Sha256 = 1,
     #[value(name = "SCRAM-SHA-512")]
@@ -109,21 +109,37 @@ async fn set(args: &SetArgs) -> Result<(), CommandError> {
     let password = text.lines().next().filter(|line| !line.is_empty());
     let password = password.ok_or_else(|| CommandError::Said("the password is empty".into()))?;
     let mut session = ExtendedSession::new(&args.bootstrap)?;
+    set_password(
+        &mut session,
+        (&args.name, password),
+        &args.mechanisms,
+        args.iterations,
+    )
+    .await?;
+    Ok(print(format_args!("Set the password of {}.", args.name))?)
+}
+
+pub(super) async fn set_password(
+    session: &mut ExtendedSession<'_>,
+    (name, password): (&str, &str),
+    mechanisms: &[Mechanism],
+    iterations: u16,
+) -> Result<(), CommandError> {
     // A request may change only one credential of a user.
-    for mechanism in args.mechanisms.iter().map(|it| *it as i8) {
+    for mechanism in mechanisms.iter().map(|it| *it as i8) {
         let salt: [u8; 32] = sys::random()?;
-        let salted = salted_password(mechanism, password, &salt, args.iterations.into());
+        let salted = salted_password(mechanism, password, &salt, iterations.into());
         let credential = ScramCredentialUpsertion::default()
-            .with_name(wire(&args.name))
+            .with_name(wire(name))
             .with_mechanism(mechanism)
-            .with_iterations(args.iterations.into())
+            .with_iterations(iterations.into())
             .with_salt(salt.to_vec().into())
             .with_salted_password(salted.map_err(io::Error::other)?.into());
         let request =
             AlterUserScramCredentialsRequestData::default().with_upsertions(vec![credential]);
-        alter(&mut session, &request).await?;
+        alter(session, &request).await?;
     }
-    Ok(print(format_args!("Set the password of {}.", args.name))?)
+    Ok(())
 }
 
 fn read_password() -> io::Result<String> {

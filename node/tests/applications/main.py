@@ -5,13 +5,14 @@ import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 import time
 import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -40,6 +41,33 @@ FORMS = [
     ("exactly-once", EXACTLY_ONCE, ["offsets-outside-transaction", "zombie", "read-uncommitted"]),
     ("producer", ["--topic", "out"], ["retry-without-idempotence"]),
 ]
+COPIES = " ".join(AT_LEAST_ONCE)
+READ_OUT = 'seedlog consume out -b "$KAFKA_BOOTSTRAP_SERVERS" --from-beginning --exit-at-end | sort -u > got'
+# Each shape's options, or None for a recipe of the book, and the true cause of its bug.
+SHAPES: dict[str, tuple[str | None, str]] = {
+    "shutdown": (COPIES, "commit-at-shutdown"),
+    "delivery-errors": (COPIES, "ignored-delivery-error"),
+    "rewind": (" ".join(EXACTLY_ONCE), "abort-without-rewind"),
+    "thread": (f"{COPIES} --skip reject-produce --timeout 40", "stalled"),
+    "thread-pool": (f"{COPIES} --ordered --keys 8", "order"),
+    "two-outputs": (f"{COPIES} --output audit", "commit-before-output"),
+    "join": (f"""--input in --input payments --output out --check '{READ_OUT}; diff "$SEEDLOG_INPUT_IDS" got'""", "check"),
+    "filter": (f"""--input in --topic out --expect at-least-once --check '{READ_OUT}; grep -v 7$ "$SEEDLOG_INPUT_IDS" | diff - got'""", "check"),
+    "dead-letters": ("--input in --output out,dead --expect at-least-once", "commit-before-output"),
+    "fan-out": (" ".join(EXACTLY_ONCE), "offsets-outside-transaction"),
+    "two-stages": (f"""--input in --topic middle --topic out --check '{READ_OUT}; diff "$SEEDLOG_INPUT_IDS" got'""", "check"),
+    "slow": (COPIES, "commit-before-output"),
+    "share": (COPIES, "accept-before-output"),
+    "fixed-settings": (
+        """--input in,more --output out --expect at-least-once --listen "localhost:$PORT" --sasl 'shop:a:"b\\'""",
+        "commit-before-output",
+    ),
+    "sink": (None, "check"),
+    "aggregation": (None, "check"),
+    "service": (None, "ignored-delivery-error"),
+    "container": (None, "commit-before-output"),
+    "ci": (None, "commit-before-output"),
+}
 CORRECT = [*PROGRAMS["python"], "at-least-once"]
 STATUS = {"passed": 0, "violated": 1, "inconclusive": 2}
 TIMEOUT = 600
@@ -62,7 +90,8 @@ def started(work: Path, command: list[str], **environment: str) -> Iterator[subp
             yield process
         finally:
             # Not SIGKILL at once, which would leave the instances running.
-            process.send_signal(signal.SIGINT)
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGINT)
             try:
                 process.wait(30)
             finally:
@@ -77,7 +106,22 @@ def succeeds(work: Path, command: list[str]) -> str:
 
 
 def judge(work: Path, options: list[str], command: list[str], seed: int = 1) -> Report:
-    with started(work, [SEEDLOG, "test", "--json", "--seed", str(seed), *options, "--", *command], TMPDIR=str(work)) as process:
+    return report_of(work, [SEEDLOG, "test", "--json", "--seed", str(seed), *options, "--", *command], seed)
+
+
+def judge_script(work: Path, script: str, seed: int, is_buggy: bool) -> Report:
+    shutil.copy(HERE.parent / "clients/python/shapes.py", work)
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    return report_of(
+        work, ["sh", "-c", script], seed, SEED=str(seed), BUG=str(int(is_buggy)), PORT=str(port),
+        GUARANTEE="at_least_once" if is_buggy else "exactly_once_v2", PATH=f"{HERE}/bin:{CLIENTS}/python/bin:{os.environ['PATH']}",
+        CLASSPATH=f"{CLIENTS}/java:{JARS}", JAVA_TOOL_OPTIONS=" ".join(JAVA[1:-1]), no_proxy="127.0.0.1",
+    )
+
+
+def report_of(work: Path, command: list[str], seed: int, **environment: str) -> Report:
+    with started(work, command, TMPDIR=str(work), **environment) as process:
         output = process.communicate(timeout=TIMEOUT)[0]
     (work / f"seed-{seed}.json").write_text(output)
     report: Report = json.loads(output)
@@ -124,6 +168,46 @@ def fails(options: list[str], command: list[str], cause: str, work: Path) -> Non
     finding = run["findings"][0]
     assert all(finding[field] for field in ("summary", "count", "story", "fix")), finding
     first_seed[work] = run["seed"] == 1
+
+
+def script_of(shape: str) -> str:
+    options = SHAPES[shape][0]
+    # A lower rate lets more cases run at once.
+    rate = 50 if shape in ("slow", "two-stages") else 20
+    return f"seedlog test --rate {rate} {options} -- python shapes.py {shape}" if options else (HERE / f"recipes/{shape}.sh").read_text()
+
+
+def shape_passes(shape: str, seed: int, work: Path) -> None:
+    expect(judge_script(work, script_of(shape), seed, is_buggy=False), "passed")
+
+
+def shape_fails(shape: str, work: Path) -> None:
+    for seed in (1, 2, 3):
+        report = judge_script(work, script_of(shape), seed, is_buggy=True)
+        if report["verdict"] == "violated":
+            break
+    first_seed[work] = seed == 1
+    expect(report, "violated", SHAPES[shape][1])
+    assert set(causes(report["runs"][0])) <= {SHAPES[shape][1], "unknown"}, report
+    assert shape != "thread" or "runs, but stopped" in report["runs"][0]["findings"][0]["summary"], report
+    assert shape != "ci" or ElementTree.parse(work / "reports/seedlog.xml").findall("testcase/failure")
+
+
+def bug_has_no_verdict(arguments: str, reason: str, work: Path) -> None:
+    try:
+        report = judge_script(work, f"seedlog test {arguments}", 1, is_buggy=True)
+    finally:
+        for pid in " ".join(path.read_text() for path in work.glob("*.pids")).split():
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+    expect(report, "inconclusive")
+    assert reason in report["runs"][0]["reason"], report
+
+
+def crashes_are_reported(work: Path) -> None:
+    # Without --setup, the table is missing.
+    [run] = judge_script(work, "seedlog test --input in --timeout 15 -- python shapes.py sink", 1, is_buggy=False)["runs"]
+    assert run["verdict"] != "passed" and any(it["count"] > 1 and "no such table" in str(it["output"]) for it in run["exits"]), run
 
 
 def parents() -> dict[int, int]:
@@ -217,6 +301,11 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
             for language, program in PROGRAMS.items():
                 yield f"buggy-{language}-{bug}", partial(fails, options, [*program, bug], bug)
     yield "buggy-streams", partial(fails, EXACTLY_ONCE, [*STREAMS, "at_least_once"], "no-transaction")
+    for shape in SHAPES:
+        yield f"buggy-shape-{shape}", partial(shape_fails, shape)
+    yield "command-survivor", partial(bug_has_no_verdict, f"{COPIES} -- docker run --name shop", "connections stayed open")
+    yield "command-empty-output", partial(bug_has_no_verdict, "--input in --input payments --output out -- python shapes.py join", "empty")
+    yield "command-crashes-on-input", crashes_are_reported
     yield "command-ctrl-c", ctrl_c_leaves_no_process
     yield "command-never-connects", partial(is_inconclusive, ["sleep", "600"], "connect")
     yield "command-always-crashes", partial(is_inconclusive, ["sh", "-c", "exit 7"], "exit")
@@ -230,6 +319,8 @@ def all_cases(seeds: int) -> Iterator[tuple[str, Case]]:
             for language, program in PROGRAMS.items():
                 yield f"correct-{language}-{form}-{seed}", partial(passes, options, [*program, form], seed)
         yield f"correct-streams-{seed}", partial(passes, EXACTLY_ONCE, [*STREAMS, "exactly_once_v2"], seed)
+        for shape in SHAPES:
+            yield f"correct-shape-{shape}-{seed}", partial(shape_passes, shape, seed)
 
 
 def run_case(name: str, case: Case) -> bool:

@@ -69,6 +69,16 @@ fn an_application_that_does_not_run_has_no_verdict() {
             "INCONCLUSIVE: the application did not connect within 1 s",
         ),
         (
+            "--feed false",
+            "sleep 600",
+            "--feed exited before the end of its input",
+        ),
+        (
+            "--sasl a:secret --timeout 1",
+            "sleep 600",
+            r#"--sasl a:"$SASL_PASSWORD" "#,
+        ),
+        (
             "--input in",
             r"printf 'no\033[2Jconfig\n'; exit 7",
             "exit status: 7)\n  | no\\u{1b}[2Jconfig\n",
@@ -88,7 +98,13 @@ fn an_application_that_does_not_run_has_no_verdict() {
 #[test]
 fn invalid_options_are_named() {
     for (options, expected) in [
-        ("--expect exactly-once --input in", "--output"),
+        ("--expect exactly-once --output out", "--input"),
+        ("--listen 0.0.0.0:9092", "loopback"),
+        ("--listen localhost:9092 --instances 2", "--instances 1"),
+        ("--sasl alice", "USER:PASSWORD"),
+        ("--skip zombi", "zombie"),
+        ("--input a,", "expected topics"),
+        ("--setup false", "--setup failed"),
         ("--input t --output t", "must be different"),
         ("--input t --template x", "contains {id}"),
         ("--topic a/b", "a/b"),

@@ -1,5 +1,6 @@
 //! What the application wrote, fetched and committed, as the brokers saw it.
 
+use super::incarnation::Incarnation;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
@@ -16,6 +17,21 @@ const ID_DIGITS: usize = 7;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id(pub(super) u32);
 
+impl Id {
+    pub(super) fn all_in(text: &[u8]) -> impl Iterator<Item = Self> {
+        text.windows(ID_PREFIX.len() + ID_DIGITS)
+            .filter_map(|window| window.strip_prefix(ID_PREFIX.as_bytes()))
+            .filter(|digits| digits.iter().all(u8::is_ascii_digit))
+            .map(|digits| {
+                Self(
+                    digits
+                        .iter()
+                        .fold(0, |number, digit| number * 10 + u32::from(digit - b'0')),
+                )
+            })
+    }
+}
+
 impl fmt::Display for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{ID_PREFIX}{:0ID_DIGITS$}", self.0)
@@ -26,6 +42,12 @@ impl fmt::Display for Id {
 pub(super) struct Partition {
     pub(super) topic: Arc<str>,
     pub(super) index: i32,
+}
+
+impl Partition {
+    pub(super) fn is_in(&self, topics: &[String]) -> bool {
+        topics.iter().any(|topic| **topic == *self.topic)
+    }
 }
 
 impl fmt::Display for Partition {
@@ -39,6 +61,7 @@ impl fmt::Display for Partition {
 pub(super) struct Content {
     /// Of the key and the value.
     pub(super) hash: u64,
+    pub(super) key_hash: Option<u64>,
     pub(super) timestamp: i64,
     /// Each input id once.
     pub(super) ids: Vec<Id>,
@@ -51,23 +74,18 @@ impl Content {
         timestamp: i64,
     ) -> Self {
         let mut hasher = DefaultHasher::new();
-        (key, value).hash(&mut hasher);
-        let windows = key
+        key.hash(&mut hasher);
+        let key_hash = key.map(|_| hasher.finish());
+        value.hash(&mut hasher);
+        let ids: BTreeSet<Id> = key
             .into_iter()
             .chain(value)
             .chain(headers)
-            .flat_map(|text| text.windows(ID_PREFIX.len() + ID_DIGITS));
-        let ids: BTreeSet<Id> = windows
-            .filter_map(|window| window.strip_prefix(ID_PREFIX.as_bytes()))
-            .filter(|digits| digits.iter().all(u8::is_ascii_digit))
-            .map(|digits| {
-                Id(digits
-                    .iter()
-                    .fold(0, |number, digit| number * 10 + u32::from(digit - b'0')))
-            })
+            .flat_map(Id::all_in)
             .collect();
         Self {
             hash: hasher.finish(),
+            key_hash,
             timestamp,
             ids: ids.into_iter().collect(),
         }
@@ -93,6 +111,10 @@ pub(super) struct Write {
     pub(super) acks: i16,
     /// The offset in the response, if the client was sent one without an error.
     pub(super) acknowledged: Option<i64>,
+    /// The error code that the client was sent instead.
+    pub(super) error: Option<i16>,
+    /// The producer id and epoch, and how many transactions that producer had ended.
+    pub(super) transaction: Option<(i64, i16, u64)>,
 }
 
 /// The offsets that a Fetch response may have covered: its real end can be lower.
@@ -110,6 +132,8 @@ pub(super) enum CommitKind {
     Transactional,
     /// In a transaction, without the generation by which the coordinator rejects a former member.
     Unfenced,
+    /// A share consumer finished the records from this offset on.
+    Share(i64),
 }
 
 /// An offset commit that the coordinator accepted.
@@ -121,6 +145,24 @@ pub(super) struct Commit {
     pub(super) kind: CommitKind,
 }
 
+impl Commit {
+    pub(super) const fn covers(&self, offset: i64) -> bool {
+        offset < self.offset && !matches!(self.kind, CommitKind::Share(first) if offset < first)
+    }
+
+    pub(super) const fn is_transactional(&self) -> bool {
+        matches!(self.kind, CommitKind::Transactional | CommitKind::Unfenced)
+    }
+}
+
+/// A step of an instance that can explain a violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Event {
+    Rebalance,
+    Abort,
+    Sigterm,
+}
+
 /// The use of one partition by the application's consumers, in the order of time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Consumption {
@@ -129,7 +171,8 @@ pub(super) struct Consumption {
     pub(super) positions: BTreeMap<u16, i64>,
     pub(super) fetches: Vec<Fetch>,
     pub(super) commits: Vec<Commit>,
-    pub(super) groups: BTreeSet<String>,
+    /// The latest committed offset of each group.
+    pub(super) groups: BTreeMap<String, i64>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -142,9 +185,47 @@ pub(super) struct History {
     pub(super) uses_groups: bool,
     /// When which instance exited or was killed.
     pub(super) restarts: Vec<(Duration, u16)>,
+    pub(super) events: Vec<(Duration, u16, Event)>,
+    /// Writes that a fault kept from the broker. Those that it delivered later are in `writes` too.
+    pub(super) held: Vec<Write>,
+    pub(super) incarnations: BTreeMap<u16, Incarnation>,
+    pub(super) share_groups: BTreeSet<String>,
+    /// The API in which a share consumer last acknowledged records.
+    pub(super) share_commit_api: Option<&'static str>,
 }
 
 impl History {
+    /// An application may pick a new group id at each start.
+    pub(super) fn is_abandoned(&self, group: &str) -> bool {
+        self.incarnations
+            .values()
+            .all(|it| !it.groups.contains(group))
+            && self.incarnations.values().any(|it| it.last_poll.is_some())
+    }
+
+    /// Returns the partitions whose latest records went to an instance.
+    pub(super) fn owned_by(&self, instance: u16) -> impl Iterator<Item = (&Partition, &Fetch)> {
+        let latest = self
+            .consumed
+            .iter()
+            .filter_map(|(partition, it)| Some((partition, it.fetches.last()?)));
+        latest.filter(move |(_, fetch)| fetch.instance == instance)
+    }
+
+    pub(super) fn has_event(&self, instance: u16, event: Event, time: Range<Duration>) -> bool {
+        self.events
+            .iter()
+            .any(|it| (it.1, it.2) == (instance, event) && time.contains(&it.0))
+    }
+
+    /// Returns since when the process ran that an instance had at a time.
+    pub(super) fn started(&self, instance: u16, at: Duration) -> Duration {
+        self.restarts
+            .iter()
+            .rfind(|it| it.1 == instance && it.0 <= at)
+            .map_or(Duration::ZERO, |it| it.0)
+    }
+
     pub(super) fn acknowledged_since(&self, since: Duration) -> impl Iterator<Item = &Write> {
         let recent = self
             .writes
@@ -166,15 +247,11 @@ impl History {
             .flat_map(move |partition| partition.fetches_since(since))
     }
 
-    pub(super) fn of_topic<'a>(
-        &'a self,
-        topic: &'a str,
-    ) -> impl Iterator<Item = (i32, &'a Consumption)> {
-        let partitions = self
-            .consumed
+    pub(super) fn of_topics(&self, topics: &[String]) -> impl Iterator<Item = &Consumption> {
+        self.consumed
             .iter()
-            .filter(move |(partition, _)| &*partition.topic == topic);
-        partitions.map(|(partition, consumption)| (partition.index, consumption))
+            .filter(|(partition, _)| partition.is_in(topics))
+            .map(|(_, it)| it)
     }
 
     /// Returns when one of the selected instances last wrote or received a record.
@@ -251,6 +328,14 @@ impl Consumption {
             .iter()
             .rev()
             .take_while(move |fetch| fetch.at >= since)
+    }
+
+    pub(super) fn fetched_end(&self) -> i64 {
+        self.fetches
+            .last()
+            .map(|it| it.offsets.end)
+            .or(self.start)
+            .unwrap_or(0)
     }
 
     pub(super) fn highest_commit(&self) -> Option<i64> {

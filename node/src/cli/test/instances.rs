@@ -1,18 +1,20 @@
 //! The application's processes.
 
 use std::{
-    ffi::OsString,
     fs::{self, File},
     io::{self, Read, Seek, SeekFrom},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
+    thread,
     time::{Duration, Instant},
 };
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use super::TestArgs;
+use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
 
 const RESTART_DELAY: Duration = Duration::from_millis(200);
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
 const TAIL_LINES: usize = 6;
 const TAIL_BYTES: u64 = 1024;
 
@@ -24,13 +26,20 @@ impl Process {
     /// Appends its output to a file.
     pub(super) fn spawn(command: &mut Command, log: &Path) -> io::Result<Self> {
         let log = File::options().create(true).append(true).open(log)?;
-        command
-            .process_group(0)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log)
-            .spawn()
-            .map(Self)
+        Self::spawn_as_is(
+            command
+                .stdin(Stdio::null())
+                .stdout(log.try_clone()?)
+                .stderr(log),
+        )
+    }
+
+    pub(super) fn spawn_as_is(command: &mut Command) -> io::Result<Self> {
+        command.process_group(0).spawn().map(Self)
+    }
+
+    fn has_group_exited(&mut self) -> bool {
+        self.exit_status().is_some() && test_kill_process_group(Pid::from_child(&self.0)).is_err()
     }
 
     pub(super) fn exit_status(&mut self) -> Option<ExitStatus> {
@@ -57,18 +66,34 @@ pub(super) struct Instance {
     process: Option<Process>,
     /// `None` once it must not restart.
     next_start: Option<Instant>,
-    /// The exits that no fault caused, and the status of the last.
-    exits: (u32, Option<ExitStatus>),
+    /// That of --signal.
+    signal_command: Option<Command>,
+    exits: Option<Exits>,
+}
+
+/// The exits of an instance that was neither killed nor stopped.
+#[derive(Clone, Debug)]
+pub(super) struct Exits {
+    pub(super) count: u32,
+    /// Of the last.
+    pub(super) status: ExitStatus,
+    pub(super) output: Vec<String>,
+}
+
+impl Drop for Instance {
+    fn drop(&mut self) {
+        self.kill();
+    }
 }
 
 impl Instance {
     pub(super) fn new(
         number: u16,
-        arguments: &[OsString],
+        args: &TestArgs,
         bootstrap: &str,
         directory: &Directory,
     ) -> Self {
-        let mut arguments = arguments.iter().map(|argument| match argument.to_str() {
+        let mut arguments = args.command.iter().map(|argument| match argument.to_str() {
             Some(text) => text.replace("{bootstrap}", bootstrap).into(),
             None => argument.clone(),
         });
@@ -77,26 +102,40 @@ impl Instance {
                 .next()
                 .expect("the command is a required argument"),
         );
-        command
-            .args(arguments)
-            .env("SEEDLOG_INSTANCE", number.to_string());
-        directory.set_environment(&mut command, bootstrap);
+        directory.set_environment(command.args(arguments), number, bootstrap);
         let log = directory.join(&format!("instance-{number}.log"));
         Self {
             command,
             log,
             process: None,
             next_start: Some(Instant::now()),
-            exits: (0, None),
+            signal_command: args
+                .signal
+                .as_ref()
+                .map(|script| directory.shell(script, number, bootstrap)),
+            exits: None,
         }
     }
 
     /// Starts the process if that is due. Returns its status if it has just exited and will restart.
     pub(super) fn supervise(&mut self) -> Result<Option<ExitStatus>, String> {
-        if let Some(status) = self.process.as_mut().and_then(Process::exit_status) {
-            self.exits = (self.exits.0 + 1, Some(status));
+        if self.next_start.is_none() {
+            // A wrapping shell exits at SIGTERM, while the application still shuts down.
+            if self.process.as_mut().is_some_and(Process::has_group_exited) {
+                self.kill();
+            }
+        } else if let Some(status) = self.process.as_mut().and_then(Process::exit_status) {
+            let (count, output) = (
+                self.exits().map_or(1, |it| it.count + 1),
+                self.last_output(),
+            );
+            self.exits = Some(Exits {
+                count,
+                status,
+                output,
+            });
             self.kill();
-            return Ok(self.next_start.and(Some(status)));
+            return Ok(Some(status));
         }
         if self.process.is_none() && self.next_start.is_some_and(|at| at <= Instant::now()) {
             let process = Process::spawn(&mut self.command, &self.log);
@@ -112,14 +151,38 @@ impl Instance {
 
     /// The process restarts after a short delay.
     pub(super) fn kill(&mut self) {
+        self.signal(Signal::KILL);
         self.process = None;
         self.next_start = self.next_start.map(|_| Instant::now() + RESTART_DELAY);
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
-        self.process
-            .iter()
-            .for_each(|process| process.signal(signal));
+    pub(super) fn signal(&mut self, signal: Signal) {
+        let Some(process) = &self.process else { return };
+        let Some(command) = &mut self.signal_command else {
+            return process.signal(signal);
+        };
+        let name = match signal {
+            Signal::KILL => "KILL",
+            Signal::TERM => "TERM",
+            Signal::STOP => "STOP",
+            Signal::CONT => "CONT",
+            _ => unreachable!("no fault sends {signal:?}"),
+        };
+        // It may fail for a process that has just exited. A process that survives shows in its open connections.
+        if let Ok(mut sender) = Process::spawn(
+            command.env("SEEDLOG_SIGNAL", name),
+            &self.log.with_file_name("signal.log"),
+        ) {
+            let start = Instant::now();
+            while sender.exit_status().is_none() && start.elapsed() < SIGNAL_TIMEOUT {
+                thread::sleep(Duration::from_millis(2));
+            }
+        }
+    }
+
+    /// Undoes [`Self::terminate`].
+    pub(super) fn start(&mut self) {
+        self.next_start = Some(Instant::now() + RESTART_DELAY);
     }
 
     /// Sends SIGTERM, after which the process does not restart.
@@ -132,8 +195,8 @@ impl Instance {
         self.process.is_some()
     }
 
-    pub(super) const fn exits(&self) -> (u32, Option<ExitStatus>) {
-        self.exits
+    pub(super) const fn exits(&self) -> Option<&Exits> {
+        self.exits.as_ref()
     }
 
     pub(super) fn last_output(&self) -> Vec<String> {
@@ -173,8 +236,15 @@ impl Directory {
         self.0.path().join(name)
     }
 
-    pub(super) fn set_environment(&self, command: &mut Command, bootstrap: &str) {
+    pub(super) fn shell(&self, script: &str, instance: u16, bootstrap: &str) -> Command {
+        let mut command = Command::new("sh");
+        self.set_environment(command.args(["-c", script]), instance, bootstrap);
         command
+    }
+
+    fn set_environment(&self, command: &mut Command, instance: u16, bootstrap: &str) {
+        command
+            .env("SEEDLOG_INSTANCE", instance.to_string())
             .env("KAFKA_BOOTSTRAP_SERVERS", bootstrap)
             .env("SEEDLOG_TEST_DIR", self.join(Self::SCRATCH));
     }

@@ -1,6 +1,10 @@
 //! What the topics hold at the end of a run.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::time::{self, Instant};
 
@@ -96,6 +100,21 @@ async fn read_topic(client: &Client, topic: &Arc<str>, history: &History) -> Res
                     is_aborted,
                 },
             );
+        }
+    }
+    // Or records that were deleted meanwhile, as Kafka Streams does in its repartition topics.
+    if logs
+        .values()
+        .any(|log| log.committed().count() < log.records.len())
+    {
+        let left = client
+            .with("isolation.level", "read_uncommitted")
+            .read_to_end(topic)
+            .await?;
+        let left: BTreeSet<_> = left.iter().map(|it| (it.partition, it.offset)).collect();
+        for (partition, log) in &mut logs {
+            log.records
+                .retain(|offset, it| !it.is_aborted || left.contains(&(partition.index, *offset)));
         }
     }
     Ok(logs)

@@ -1,7 +1,10 @@
 //! `seedlog test`: runs an unmodified application under faults, and judges it by what the brokers saw.
 
+mod args;
+mod brokers;
 mod feeder;
 mod history;
+mod incarnation;
 mod instances;
 mod judge;
 mod logs;
@@ -13,17 +16,10 @@ mod scenarios;
 mod story;
 mod timeline;
 
-use std::{
-    ffi::OsString,
-    fs,
-    path::{Path, PathBuf},
-    process::ExitCode,
-    time::Duration,
-};
+use std::{fs, path::Path, process::ExitCode};
 
-use clap::value_parser;
-
-use self::report::Report;
+pub(super) use self::args::TestArgs;
+use self::{args::Guarantee, report::Report};
 use super::{
     bootstrap::{CommandError, block_on},
     json,
@@ -34,102 +30,9 @@ use crate::{logging, signals::StopSignals, sys};
 const NO_VERDICT: u8 = 2;
 const INTERRUPTED: u8 = 130;
 
-#[derive(Debug, clap::Args)]
-pub(super) struct TestArgs {
-    /// Selects the order, targets and lengths of the faults [default: random]
-    #[arg(long, value_name = "N")]
-    seed: Option<u64>,
-    /// Run the same faults this many times, and count the failures
-    #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=1000))]
-    runs: u16,
-    #[command(flatten)]
-    workload: Workload,
-    /// The number of brokers
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=9))]
-    brokers: u8,
-    /// The number of processes that run the command
-    #[arg(long, value_name = "N", default_value_t = 2, value_parser = value_parser!(u16).range(1..=16))]
-    instances: u16,
-    /// A broker setting; repeatable
-    #[arg(long = "override", value_name = "NAME=VALUE", value_parser = super::topic::setting)]
-    overrides: Vec<(String, String)>,
-    /// A shell command to run at the end; any exit status but 0 is a violation
-    #[arg(long, value_name = "COMMAND")]
-    check: Option<String>,
-    /// How long the application may take to start, to recover from a fault, and to finish its input
-    #[arg(long, value_name = "SECONDS", default_value_t = 90, value_parser = value_parser!(u64).range(1..=3600))]
-    timeout: u64,
-    /// Print the verdict as JSON
-    #[arg(long)]
-    json: bool,
-    /// Also write the verdict as JUnit XML
-    #[arg(long, value_name = "FILE")]
-    junit: Option<PathBuf>,
-    /// Also write a timeline
-    #[arg(long, value_name = "FILE")]
-    html: Option<PathBuf>,
-    /// The application; {bootstrap} in an argument becomes the brokers' addresses
-    #[arg(last = true, required = true, value_name = "COMMAND")]
-    command: Vec<OsString>,
-}
-
-#[derive(Debug, clap::Args)]
-struct Workload {
-    /// Create this topic, and feed it records with unique ids
-    #[arg(long, value_name = "TOPIC")]
-    input: Option<String>,
-    /// Create this topic, and look for the ids in it
-    #[arg(long, value_name = "TOPIC")]
-    output: Option<String>,
-    /// How often each input id must be in the output
-    #[arg(long, value_name = "GUARANTEE", requires_all = ["input", "output"])]
-    expect: Option<Guarantee>,
-    /// Create a further topic; repeatable
-    #[arg(long = "topic", value_name = "TOPIC")]
-    topics: Vec<String>,
-    /// The number of partitions of each created topic
-    #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(i32).range(1..=100))]
-    partitions: i32,
-    /// The value of an input record; {id} becomes its id, which is also its key
-    #[arg(long, value_name = "TEXT", default_value = "{id}", requires = "input", value_parser = template)]
-    template: String,
-    /// Input records per second
-    #[arg(long, value_name = "N", default_value_t = 50, requires = "input", value_parser = value_parser!(u32).range(1..=1000))]
-    rate: u32,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Guarantee {
-    AtLeastOnce,
-    ExactlyOnce,
-}
-
-impl TestArgs {
-    const fn timeout(&self) -> Duration {
-        Duration::from_secs(self.timeout)
-    }
-}
-
-impl Workload {
-    fn all_topics(&self) -> impl Iterator<Item = &str> {
-        self.input
-            .iter()
-            .chain(&self.output)
-            .chain(&self.topics)
-            .map(String::as_str)
-    }
-}
-
-fn template(text: &str) -> Result<String, &'static str> {
-    if !text.contains("{id}") {
-        return Err(r#"expected a text that contains {id}, such as '{"order":"{id}"}'"#);
-    }
-    Ok(text.to_owned())
-}
-
 pub(super) fn run(args: &TestArgs) -> ExitCode {
-    if args.workload.input.is_some() && args.workload.input == args.workload.output {
-        complain("--input and --output must be different topics");
+    if let Err(error) = args.validate() {
+        complain(error);
         return ExitCode::from(NO_VERDICT);
     }
     if std::env::var_os("SEEDLOG_LOG").is_some() {
@@ -151,9 +54,10 @@ pub(super) fn run(args: &TestArgs) -> ExitCode {
 
 async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     // A bad path must not cost a whole run, and an interrupted run must not leave an old verdict.
-    args.junit
+    args.reports
+        .junit
         .iter()
-        .chain(&args.html)
+        .chain(&args.reports.html)
         .try_for_each(|path| write(path, ""))?;
     let seed = args.seed.map_or_else(
         || sys::random().map(|bytes| u32::from_ne_bytes(bytes).into()),
@@ -170,18 +74,20 @@ async fn run_and_report(args: &TestArgs) -> Result<u8, CommandError> {
     }
     let report = Report {
         seed,
-        repeat: repeat_command(args.seed.is_none().then_some(seed)),
+        repeat: repeat_command(args, args.seed.is_none().then_some(seed)),
         runs,
     };
-    if args.json {
+    if args.reports.json {
         json::print(report.json())?;
     } else {
         report.text().iter().try_for_each(print)?;
     }
-    args.junit
+    args.reports
+        .junit
         .iter()
         .try_for_each(|path| write(path, &report.junit()))?;
-    args.html
+    args.reports
+        .html
         .iter()
         .try_for_each(|path| write(path, &timeline::page(&report)))?;
     Ok(report.verdict().exit_status())
@@ -193,13 +99,27 @@ fn write(path: &Path, text: &str) -> Result<(), CommandError> {
     })
 }
 
-fn repeat_command(random_seed: Option<u64>) -> String {
+fn repeat_command(args: &TestArgs, random_seed: Option<u64>) -> String {
+    // Reports end up in CI logs.
+    let word = |text: &str| match args.login() {
+        Some((_, password)) if text.contains(password) => {
+            let parts = text.split(password).map(|it| {
+                if it.is_empty() {
+                    String::new()
+                } else {
+                    shell_word(it)
+                }
+            });
+            Vec::from_iter(parts).join(r#""$SASL_PASSWORD""#)
+        }
+        _ => shell_word(text),
+    };
     let mut words = vec!["seedlog test".to_owned()];
     words.extend(random_seed.map(|seed| format!("--seed {seed}")));
     words.extend(
         std::env::args_os()
             .skip(2)
-            .map(|argument| shell_word(&argument.to_string_lossy())),
+            .map(|argument| word(&argument.to_string_lossy())),
     );
     words.join(" ")
 }

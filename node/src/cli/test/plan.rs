@@ -18,10 +18,13 @@ pub(super) enum Kind {
     BrokerKill,
     BrokerPause,
     BrokerPartition,
+    Restart,
+    RejectProduce,
+    BrokerOutage,
 }
 
 impl Kind {
-    const ALL: [(Self, &str); 11] = [
+    const ALL: [(Self, &str); 14] = [
         (Self::KillBeforeFirstCommit, "kill-before-first-commit"),
         (Self::KillBeforeOutput, "kill-before-output"),
         (Self::KillBeforeCommit, "kill-before-commit"),
@@ -33,6 +36,9 @@ impl Kind {
         (Self::BrokerKill, "broker-kill"),
         (Self::BrokerPause, "broker-pause"),
         (Self::BrokerPartition, "broker-partition"),
+        (Self::Restart, "restart"),
+        (Self::RejectProduce, "reject-produce"),
+        (Self::BrokerOutage, "broker-outage"),
     ];
 }
 
@@ -49,11 +55,18 @@ pub(super) struct Step {
     pub(super) extra: Duration,
 }
 
+/// The later kinds are drawn after these, so that a saved seed keeps their order and targets.
+const SHUFFLED: usize = 11;
+
+pub(super) fn names() -> impl Iterator<Item = &'static str> {
+    Kind::ALL.into_iter().map(|(_, name)| name)
+}
+
 /// Returns each kind once. The first step is always the same, because there is only one first commit.
 pub(super) fn draw(seed: u64, instances: u16, brokers: u8) -> Vec<Step> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut kinds = Kind::ALL;
-    kinds[1..].shuffle(&mut rng);
+    kinds[1..SHUFFLED].shuffle(&mut rng);
     let step = |(kind, name)| Step {
         kind,
         name,
@@ -62,7 +75,11 @@ pub(super) fn draw(seed: u64, instances: u16, brokers: u8) -> Vec<Step> {
         nth: rng.random_range(1..=3),
         extra: Duration::from_millis(rng.random_range(100..=800)),
     };
-    kinds.map(step).into()
+    let mut steps = kinds.map(step);
+    for last in SHUFFLED..steps.len() {
+        steps[rng.random_range(1..=last)..=last].rotate_right(1);
+    }
+    steps.into()
 }
 
 #[cfg(test)]

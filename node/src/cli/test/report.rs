@@ -4,7 +4,11 @@ use std::{fmt, ops::Range, path::PathBuf, time::Duration};
 
 use serde_json::{Value, json};
 
-use super::{history::History, judge::Finding};
+use super::{
+    history::History,
+    instances::Exits,
+    judge::{Cause, Finding},
+};
 use crate::cli::output::escaped;
 
 /// Ordered by which one decides the verdict of several runs.
@@ -111,6 +115,7 @@ pub(super) struct RunReport {
     pub(super) faults: Vec<FaultReport>,
     /// Of each instance.
     pub(super) activity: Vec<Activity>,
+    pub(super) exits: Vec<(u16, Exits)>,
     /// Holds the instances' output and the brokers' recordings, unless the run passed.
     pub(super) directory: Option<PathBuf>,
 }
@@ -142,15 +147,34 @@ impl RunReport {
             .flat_map(|it| it.lines().skip(1))
             .map(|line| format!("  | {line}"))
             .collect();
-        if let Some((first, others)) = self.findings.split_first() {
+        if let Some(first) = self.findings.first() {
             let [_, cause, fix] = first.cause.describe();
             lines.extend(first.story.iter().map(|line| format!("  {line}")));
             lines.extend([format!("cause:  {cause}"), format!("fix:    {fix}")]);
-            lines.extend(
-                others.iter().map(|other| {
-                    format!("also:   {} ({})", other.summary, other.cause.describe()[0])
-                }),
-            );
+        }
+        for [before, finding] in self.findings.array_windows() {
+            let [name, _, fix] = finding.cause.describe();
+            lines.push(format!("also:   {} ({name})", finding.summary));
+            lines.extend((before.cause != finding.cause).then(|| format!("fix:    {fix}")));
+        }
+        for (number, Exits { count, status, .. }) in &self.exits {
+            let times = if *count == 1 {
+                "once,".to_owned()
+            } else {
+                format!("{count} times, last")
+            };
+            lines.push(format!(
+                "exits:  instance {number} exited by itself {times} with {status}"
+            ));
+        }
+        // Many correct applications exit on an error, so the output matters only when no other cause is known.
+        let is_unexplained = self
+            .findings
+            .first()
+            .is_some_and(|it| it.cause >= Cause::Stalled)
+            || self.reason.as_ref().is_some_and(|it| !it.contains('\n'));
+        if let Some((_, exits)) = self.exits.last().filter(|_| is_unexplained) {
+            lines.extend(exits.output.iter().map(|line| format!("  | {line}")));
         }
         lines
     }
@@ -198,6 +222,7 @@ impl RunReport {
             json!({ "cause": cause, "summary": summary, "count": count, "story": story, "explanation": explanation, "fix": fix })
         };
         let fault = |it: &FaultReport| json!({ "kind": it.kind, "fired": it.has_fired, "detail": it.detail, "at": seconds(it.time.start) });
+        let exits = |(number, it): &(u16, Exits)| json!({ "instance": number, "count": it.count, "status": it.status.to_string(), "output": it.output });
         json!({
             "seed": seed,
             "verdict": self.verdict().name(),
@@ -205,6 +230,7 @@ impl RunReport {
             "reason": self.reason,
             "findings": self.findings.iter().map(finding).collect::<Value>(),
             "faults": self.faults.iter().map(fault).collect::<Value>(),
+            "exits": self.exits.iter().map(exits).collect::<Value>(),
             "directory": self.directory.as_ref().map(|directory| directory.to_string_lossy()),
         })
     }

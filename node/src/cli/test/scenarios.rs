@@ -1,15 +1,17 @@
 //! Aims each kind of fault at its protocol event.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Weak, time::Duration};
 
 use rustix::process::Signal;
 
 use super::{
     Guarantee,
-    history::{CommitKind, History, Partition},
+    brokers::listener,
+    history::{Event, History, Partition},
+    incarnation::Member,
     plan::{Kind, Step},
     report::FaultReport,
-    run::{Result, Run, SHORT_TIMEOUT, listener},
+    run::{Result, Run, SHORT_TIMEOUT},
 };
 use crate::faults::{Action, Fault, FaultId};
 
@@ -30,6 +32,8 @@ struct Profile {
     uses_groups: bool,
     is_transactional: bool,
     commits_in_transactions: bool,
+    /// The API that commits offsets outside a transaction.
+    commit: &'static str,
 }
 
 impl Profile {
@@ -39,7 +43,8 @@ impl Profile {
             writes: !history.writes.is_empty(),
             uses_groups: history.uses_groups,
             is_transactional: history.is_transactional(),
-            commits_in_transactions: commits.any(|commit| commit.kind != CommitKind::Plain),
+            commits_in_transactions: commits.any(|commit| commit.is_transactional()),
+            commit: history.share_commit_api.unwrap_or("OffsetCommit"),
         }
     }
 }
@@ -55,6 +60,17 @@ struct Scenario<'r, 'a> {
 /// Injects a fault and heals it. Returns `None` if it does not apply. The first step also starts the application.
 pub(super) async fn perform(run: &mut Run<'_>, step: Step) -> Result<Option<FaultReport>> {
     let (app, args, start) = (run.recorder.read(Profile::of), run.args, run.now());
+    if args.skip.iter().any(|name| name == step.name) {
+        if step.kind == Kind::KillBeforeFirstCommit {
+            run.await_start(|_| false).await?;
+            // The other faults depend on what the application does.
+            run.wait_for(SHORT_TIMEOUT, |it| {
+                !it.writes.is_empty() && it.commits_since(Duration::ZERO).next().is_some()
+            })
+            .await?;
+        }
+        return Ok(None);
+    }
     let victim = run
         .recorder
         .read(|history| active_instance(history, step.instance, args.instances));
@@ -64,20 +80,40 @@ pub(super) async fn perform(run: &mut Run<'_>, step: Step) -> Result<Option<Faul
         victim,
         start,
     };
+    let Some(detail) = dispatch(&mut it, app).await? else {
+        return Ok(None);
+    };
+    it.run.cluster.heal_all();
+    Ok(Some(FaultReport {
+        kind: step.name,
+        has_fired: detail.is_some(),
+        detail: detail.unwrap_or_else(|| {
+            format!("did not fire: instance {victim} did not send the request that triggers it")
+        }),
+        time: it.start..it.run.now(),
+    }))
+}
+
+async fn dispatch(it: &mut Scenario<'_, '_>, app: Profile) -> Result<Option<Detail>> {
+    let args = it.run.args;
     let commit = if app.is_transactional {
         "EndTxn"
     } else {
-        "OffsetCommit"
+        app.commit
     };
-    let detail = match step.kind {
+    let detail = match it.step.kind {
         Kind::KillBeforeFirstCommit => match it.kill_before_first_commit().await? {
             None if !it.run.recorder.read(|history| history.uses_groups) => return Ok(None),
             detail => detail,
         },
-        Kind::KillBeforeOutput if app.writes => it.kill_before_output(app).await?,
+        Kind::KillBeforeOutput if app.writes => match it.kill_before_output(app).await? {
+            // A sink may write only now and then, such as a dead letter.
+            None if app.uses_groups => it.kill_at(Action::HoldResponse, app.commit).await?,
+            detail => detail,
+        },
         // The output goes elsewhere, so the best aim is the moment after a commit.
         Kind::KillBeforeOutput if app.uses_groups => {
-            it.kill_at(Action::HoldResponse, "OffsetCommit").await?
+            it.kill_at(Action::HoldResponse, app.commit).await?
         }
         Kind::KillBeforeCommit if app.is_transactional => {
             it.kill_at(Action::HoldResponse, commit).await?
@@ -94,8 +130,11 @@ pub(super) async fn perform(run: &mut Run<'_>, step: Step) -> Result<Option<Faul
             it.drop_response(commit).await?
         }
         Kind::AbortedInput if args.workload.expect == Some(Guarantee::ExactlyOnce) => {
-            it.aborted_input().await?
+            return it.aborted_input().await;
         }
+        Kind::Restart => it.restart(app).await?,
+        Kind::RejectProduce if app.writes => it.reject_produce().await?,
+        Kind::BrokerOutage if args.brokers > 1 => it.outage().await?,
         Kind::BrokerKill => it.on_broker(Action::Kill, "killed", REACTION_TIME).await?,
         Kind::BrokerPause => it.on_broker(Action::Pause, "paused", FENCING_TIME).await?,
         Kind::BrokerPartition if args.brokers > 1 => {
@@ -104,15 +143,7 @@ pub(super) async fn perform(run: &mut Run<'_>, step: Step) -> Result<Option<Faul
         }
         _ => return Ok(None),
     };
-    it.run.cluster.heal_all();
-    Ok(Some(FaultReport {
-        kind: step.name,
-        has_fired: detail.is_some(),
-        detail: detail.unwrap_or_else(|| {
-            format!("did not fire: instance {victim} did not send the request that triggers it")
-        }),
-        time: it.start..it.run.now(),
-    }))
+    Ok(Some(detail))
 }
 
 /// Returns the preferred instance, unless it is idle and another is not.
@@ -151,6 +182,9 @@ impl Scenario<'_, '_> {
             .wait(SHORT_TIMEOUT, |run| run.cluster.hits(fault) > 0)
             .await?;
         self.start = self.run.now();
+        if !is_hit {
+            self.run.cluster.heal(fault);
+        }
         Ok(is_hit.then_some(fault))
     }
 
@@ -172,15 +206,14 @@ impl Scenario<'_, '_> {
 
     /// Kills the victim. What the faults hold is lost with it.
     fn kill(&mut self, holds: &[FaultId]) {
-        self.run.instance(self.victim).kill();
-        self.run.recorder.on_restart(self.victim);
+        self.run.kill(self.victim);
         holds
             .iter()
             .for_each(|hold| self.run.cluster.registry().discard(*hold));
     }
 
     async fn kill_before_first_commit(&mut self) -> Result<Detail> {
-        let holds = ["OffsetCommit", "TxnOffsetCommit"]
+        let holds = ["OffsetCommit", "TxnOffsetCommit", "ShareAcknowledge"]
             .map(|api| self.inject(self.aim(Action::HoldRequest, api)));
         let is_hit = |run: &Run<'_>| holds.iter().any(|hold| run.cluster.hits(*hold) > 0);
         self.run.await_start(is_hit).await?;
@@ -252,34 +285,26 @@ impl Scenario<'_, '_> {
     }
 
     async fn zombie(&mut self, app: Profile) -> Result<Detail> {
-        let api = match app {
+        let mut api = match app {
             Profile {
                 commits_in_transactions: true,
                 ..
             } => "TxnOffsetCommit",
             Profile { writes: true, .. } => "Produce",
-            Profile { .. } => "OffsetCommit",
+            Profile { .. } => app.commit,
         };
-        let Some(hold) = self.trigger(Action::HoldRequest, api).await? else {
+        let mut hold = self.trigger(Action::HoldRequest, api).await?;
+        if hold.is_none() && api == "Produce" {
+            api = app.commit;
+            hold = self.trigger(Action::HoldRequest, api).await?;
+        }
+        let Some(hold) = hold else {
             return Ok(None);
         };
         let (victim, since) = (self.victim, self.start);
         self.run.instance(victim).signal(Signal::STOP);
-        let partitions: Vec<Partition> = self.run.recorder.read(|history| {
-            let owned = history.consumed.iter().filter(|(_, it)| {
-                it.fetches
-                    .last()
-                    .is_some_and(|fetch| fetch.instance == victim)
-            });
-            owned.map(|(partition, _)| partition.clone()).collect()
-        });
-        let is_replaced = |history: &History| {
-            partitions.iter().any(|partition| {
-                history.consumed[partition]
-                    .fetches_since(since)
-                    .any(|it| it.instance != victim)
-            })
-        };
+        self.run.expire(self.members(), &Weak::new());
+        let partitions = self.partitions();
         let has_committed = |history: &History| {
             partitions.iter().all(|partition| {
                 history.consumed[partition]
@@ -287,11 +312,9 @@ impl Scenario<'_, '_> {
                     .any(|it| it.instance != victim)
             })
         };
-        if !partitions.is_empty()
-            && self
-                .run
-                .wait_for(self.run.args.timeout(), is_replaced)
-                .await?
+        if self
+            .await_successor(&partitions, self.run.args.timeout())
+            .await?
         {
             self.run.wait_for(2 * REACTION_TIME, has_committed).await?;
         }
@@ -302,6 +325,97 @@ impl Scenario<'_, '_> {
         self.run.sleep(REACTION_TIME / 2).await?;
         Ok(Some(format!(
             "paused instance {victim} for {paused:.1} s, then delivered its delayed {api}"
+        )))
+    }
+
+    fn members(&self) -> BTreeSet<Member> {
+        self.run
+            .recorder
+            .read(|it| Some(it.incarnations.get(&self.victim)?.members.clone()))
+            .unwrap_or_default()
+    }
+
+    fn partitions(&self) -> Vec<Partition> {
+        self.run.recorder.read(|it| {
+            it.owned_by(self.victim)
+                .map(|(partition, _)| partition.clone())
+                .collect()
+        })
+    }
+
+    /// Returns whether another instance took over one of the partitions in time.
+    async fn await_successor(
+        &mut self,
+        partitions: &[Partition],
+        timeout: Duration,
+    ) -> Result<bool> {
+        let (victim, since) = (self.victim, self.start);
+        let is_replaced = |history: &History| {
+            partitions.iter().any(|partition| {
+                history.consumed[partition]
+                    .fetches_since(since)
+                    .any(|it| it.instance != victim)
+            })
+        };
+        Ok(!partitions.is_empty() && self.run.wait_for(timeout, is_replaced).await?)
+    }
+
+    /// A step of a rolling deployment. The instance's return revokes partitions under load, as scaling out does.
+    async fn restart(&mut self, app: Profile) -> Result<Detail> {
+        // With a slow broker, the signal finds output that is not written yet.
+        let hold = if app.writes {
+            self.trigger(Action::HoldRequest, "Produce").await?
+        } else {
+            None
+        };
+        self.run.sleep(self.step.extra / 2).await?;
+        let (victim, members, partitions) = (self.victim, self.members(), self.partitions());
+        self.run.recorder.on_event(victim, Event::Sigterm);
+        self.run.instance(victim).terminate();
+        let mut has_exited = self.run.await_exit(victim, 2 * REACTION_TIME).await?;
+        if !has_exited {
+            self.run.cluster.heal_all();
+            has_exited = self.run.await_exit(victim, SHORT_TIMEOUT).await?;
+        }
+        self.kill(hold.as_slice());
+        self.run.cluster.heal_all();
+        if app.uses_groups && self.run.args.instances > 1 {
+            self.run
+                .expire(members.into_iter().filter(|it| it.is_static), &Weak::new());
+            self.await_successor(&partitions, SHORT_TIMEOUT).await?;
+        }
+        self.run.instance(victim).start();
+        let how = if has_exited {
+            ""
+        } else {
+            ", and SIGKILL when it did not exit"
+        };
+        Ok(Some(format!(
+            "restarted instance {victim} with SIGTERM{how}"
+        )))
+    }
+
+    async fn reject_produce(&mut self) -> Result<Detail> {
+        let fault = self.trigger(Action::RejectProduce, "Produce").await?;
+        // Time to commit past the records.
+        self.run.sleep(REACTION_TIME).await?;
+        Ok(fault.map(|_| {
+            format!(
+                "rejected one Produce of instance {} with INVALID_RECORD",
+                self.victim
+            )
+        }))
+    }
+
+    async fn outage(&mut self) -> Result<Detail> {
+        for broker in 1..=self.run.args.brokers {
+            self.inject(Fault::new(Action::Kill).broker(broker.into()));
+        }
+        let duration = REACTION_TIME + self.step.extra;
+        self.run.sleep(duration).await?;
+        Ok(Some(format!(
+            "killed all brokers for {:.1} s",
+            duration.as_secs_f64()
         )))
     }
 
@@ -336,15 +450,18 @@ impl Scenario<'_, '_> {
         }))
     }
 
-    async fn aborted_input(&mut self) -> Result<Detail> {
-        let feeder = self.run.feeder.as_ref().expect("--expect requires --input");
+    async fn aborted_input(&mut self) -> Result<Option<Detail>> {
+        let Some(source) = self.run.feeder.as_ref().and_then(|it| it.source.clone()) else {
+            return Ok(None);
+        };
         let count = self
             .run
-            .during(feeder.write_aborted(REACTION_TIME / 4 + self.step.extra))
+            .during(source.write_aborted(REACTION_TIME / 4 + self.step.extra))
             .await?;
         let count = count.map_err(|error| format!("cannot write aborted input: {error}"))?;
-        Ok((count > 0)
-            .then(|| format!("wrote {count} input records in a transaction, and aborted it")))
+        Ok(Some((count > 0).then(|| {
+            format!("wrote {count} input records in a transaction, and aborted it")
+        })))
     }
 
     async fn on_broker(&mut self, action: Action, verb: &str, minimum: Duration) -> Result<Detail> {

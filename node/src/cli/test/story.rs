@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use super::{
-    history::{CommitKind, Consumption, Content, Producer, Write},
+    history::{CommitKind, Consumption, Content, Event, Id, Producer, Write},
     judge::{Evidence, Position},
 };
+use seedlog_core::protocol::ErrorCode;
 
 /// A verdict fits one screen.
-const EVENTS_MAX: usize = 8;
+const EVENTS_MAX: usize = 10;
 const POSITIONS_MAX: usize = 3;
 /// A fault can hit a record that was sent this long before it.
 const IN_FLIGHT: Duration = Duration::from_millis(300);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Story {
     subject: String,
     events: Vec<(Duration, String)>,
@@ -51,49 +52,100 @@ impl Story {
 
     /// Of a record that the application should consume, or should not have.
     pub(super) fn of_record(evidence: &Evidence<'_>, (partition, offset): Position<'_>) -> Self {
-        let stored = &evidence.logs[partition].records[&offset];
-        let consumption = evidence.history.consumed.get(partition);
-        let mut events = consumption.map_or_else(Vec::new, |it| {
-            fetches_and_commits(it, offset, stored.is_aborted)
-        });
-        let id = stored.content.ids.first();
-        let writes = evidence
-            .history
-            .writes
-            .iter()
-            .filter(|write| id.is_some_and(|id| write.content.ids.contains(id)));
-        events.extend(writes.map(|write| describe(evidence, write)));
-        let in_output = |id| {
-            outcome(
-                "the output",
-                &evidence
-                    .ids_in(evidence.output)
-                    .remove(id)
-                    .unwrap_or_default(),
-            )
-        };
-        let aborted = if stored.is_aborted {
-            ", in an aborted transaction"
-        } else {
-            ""
-        };
-        let story = Self {
-            subject: format!(
+        let id = evidence.logs[partition].records[&offset]
+            .content
+            .ids
+            .first();
+        Self::of_id(
+            evidence,
+            id.copied(),
+            Some((partition, offset)),
+            &evidence.outputs.concat(),
+        )
+    }
+
+    /// Of an input on its way to these topics. An id that --feed accepted may have no position.
+    pub(super) fn of_id(
+        evidence: &Evidence<'_>,
+        id: Option<Id>,
+        position: Option<Position<'_>>,
+        topics: &[String],
+    ) -> Self {
+        let (history, mut story) = (evidence.history, Self::default());
+        if let Some(id) = id {
+            story.subject = format!("{id}, which --feed reported as accepted");
+            let has_id = |write: &&Write| write.content.ids.contains(&id);
+            story.events.extend(
+                history
+                    .writes
+                    .iter()
+                    .filter(has_id)
+                    .map(|write| describe(evidence, write)),
+            );
+            story
+                .events
+                .extend(history.held.iter().filter(has_id).map(|it| {
+                    (
+                        it.at,
+                        format!(
+                            "instance {} sent it to {}, and the fault held the request",
+                            it.instance, it.partition
+                        ),
+                    )
+                }));
+            story.outcome = (!topics.is_empty()).then(|| {
+                outcome(
+                    "the output",
+                    &evidence.ids_in(topics).remove(&id).unwrap_or_default(),
+                )
+            });
+        }
+        if let Some((partition, offset)) = position {
+            let stored = &evidence.logs[partition].records[&offset];
+            let aborted = if stored.is_aborted {
+                ", in an aborted transaction"
+            } else {
+                ""
+            };
+            story.subject = format!(
                 "{}, at offset {offset} of {partition}{aborted}",
                 name(&stored.content)
-            ),
-            events,
-            outcome: id.filter(|_| evidence.output.is_some()).map(in_output),
-        };
+            );
+            story.events.extend(
+                history
+                    .consumed
+                    .get(partition)
+                    .into_iter()
+                    .flat_map(|it| fetches_and_commits(it, offset, stored.is_aborted)),
+            );
+        }
         story.with_fault(evidence)
     }
 
-    /// Adds the first fault during the story, or else the one before it.
+    pub(super) fn ending_with(mut self, text: &str) -> Self {
+        self.outcome.get_or_insert_default().push_str(text);
+        self
+    }
+
+    /// Adds the first fault during the story or else the one before it, and the first event of each kind.
     fn with_fault(mut self, evidence: &Evidence<'_>) -> Self {
         self.events.sort();
         let (Some((start, _)), Some((end, _))) = (self.events.first(), self.events.last()) else {
             return self;
         };
+        let steps = [
+            (Event::Rebalance, "joined a rebalance"),
+            (Event::Abort, "aborted a transaction"),
+            (Event::Sigterm, "got SIGTERM"),
+        ]
+        .map(|(event, text)| {
+            let (at, instance, _) = evidence
+                .history
+                .events
+                .iter()
+                .find(|it| it.2 == event && (*start..*end + IN_FLIGHT).contains(&it.0))?;
+            Some((*at, format!("instance {instance} {text}")))
+        });
         let mut faults = evidence
             .faults
             .iter()
@@ -105,8 +157,9 @@ impl Story {
         {
             self.events
                 .push((fault.time.start, format!("fault: {}", fault.detail)));
-            self.events.sort();
         }
+        self.events.extend(steps.into_iter().flatten());
+        self.events.sort();
         self
     }
 
@@ -173,25 +226,21 @@ fn fetches_and_commits(
     for commit in consumption
         .commits
         .iter()
-        .filter(|commit| commit.offset > offset)
+        .filter(|commit| commit.covers(offset))
     {
         let has_fetched = consumption
             .fetches
             .iter()
             .any(|it| it.instance == commit.instance && it.offsets.contains(&offset));
         if instances.is_empty() || (has_fetched && !instances.contains(&commit.instance)) {
-            let how = match commit.kind {
-                CommitKind::Plain => "",
-                CommitKind::Transactional => " in a transaction",
-                CommitKind::Unfenced => " in a transaction, without a generation",
+            let committed = format!("committed offset {}", commit.offset);
+            let what = match commit.kind {
+                CommitKind::Plain => committed,
+                CommitKind::Transactional => committed + " in a transaction",
+                CommitKind::Unfenced => committed + " in a transaction, without a generation",
+                CommitKind::Share(_) => "accepted or rejected it".to_owned(),
             };
-            events.push((
-                commit.at,
-                format!(
-                    "instance {} committed offset {}{how}",
-                    commit.instance, commit.offset
-                ),
-            ));
+            events.push((commit.at, format!("instance {} {what}", commit.instance)));
             instances.push(commit.instance);
         }
     }
@@ -217,7 +266,10 @@ fn describe(evidence: &Evidence<'_>, write: &Write) -> (Duration, String) {
             write.broker
         ),
         Some(offset) => format!("broker {} acknowledged offset {offset}", write.broker),
-        None => "no acknowledgement".to_owned(),
+        None => write.error.and_then(ErrorCode::from_code).map_or_else(
+            || "no acknowledgement".to_owned(),
+            |code| format!("broker {} returned {}", write.broker, code.name()),
+        ),
     };
     (
         write.at,

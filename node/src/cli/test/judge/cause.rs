@@ -8,10 +8,15 @@ pub(in super::super) enum Cause {
     Retry,
     OffsetReset,
     CommitBeforeOutput,
+    AcceptBeforeOutput,
+    CommitAtShutdown,
+    DeliveryError,
+    NoRewind,
     ReadUncommitted,
     OffsetsOutside,
     Zombie,
     NoTransaction,
+    Order,
     Stalled,
     Check,
     Unknown,
@@ -20,10 +25,14 @@ pub(in super::super) enum Cause {
 impl Cause {
     /// Returns whether output that is only late can look like this.
     pub(in super::super) const fn may_be_delay(self) -> bool {
-        matches!(self, Self::CommitBeforeOutput | Self::Unknown)
+        matches!(
+            self,
+            Self::CommitBeforeOutput | Self::AcceptBeforeOutput | Self::Unknown
+        )
     }
 
     /// Returns its name in reports, what the application does wrong, and the fix.
+    #[expect(clippy::too_many_lines, reason = "one table")]
     pub(in super::super) const fn describe(self) -> [&'static str; 3] {
         match self {
             Self::Broker => [
@@ -48,8 +57,33 @@ impl Cause {
             ],
             Self::CommitBeforeOutput => [
                 "commit-before-output",
-                "the consumer commits an offset before the record's output is acknowledged, or drops the record",
+                "the consumer commits an offset before the record's output is acknowledged",
                 "set enable.auto.commit=false, and commit after flushing the producer and checking its results",
+            ],
+            Self::AcceptBeforeOutput => [
+                "accept-before-output",
+                "the share consumer accepts a record before its output is acknowledged",
+                "flush the producer and check its results before the next poll or commit",
+            ],
+            Self::CommitAtShutdown => [
+                "commit-at-shutdown",
+                "after SIGTERM, the consumer commits records whose output is not written",
+                "finish the records and flush the producer before the last commit, and before closing the consumer",
+            ],
+            Self::DeliveryError => [
+                "ignored-delivery-error",
+                "a send failed, and the application went on without the record",
+                "check the result of each send; on an error send it again, or exit without a commit",
+            ],
+            Self::NoRewind => [
+                "abort-without-rewind",
+                "after an aborted transaction, the consumer goes on behind the aborted records",
+                "seek to the committed offsets after an abort, or exit",
+            ],
+            Self::Order => [
+                "order",
+                "the records of a key overtake each other, or go to different partitions",
+                "process each key on one thread, keep the key, and set enable.idempotence=true",
             ],
             Self::ReadUncommitted => [
                 "read-uncommitted",
@@ -73,8 +107,8 @@ impl Cause {
             ],
             Self::Stalled => [
                 "stalled",
-                "the application did not recover from a fault, or is slower than its input",
-                "read its output; raise --timeout or lower --rate if it is only slow",
+                "the application hangs, crashes or is very slow",
+                "read its output; raise --timeout if it is only slow, or --skip the fault to test the others",
             ],
             Self::Check => [
                 "check",
@@ -84,7 +118,7 @@ impl Cause {
             Self::Unknown => [
                 "unknown",
                 "the requests show none of the known mistakes",
-                "follow the example record; --expect needs one output record for each input record",
+                "follow the example record; --expect with --output needs every input id there, so judge a filter with --check",
             ],
         }
     }

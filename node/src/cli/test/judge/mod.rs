@@ -1,6 +1,8 @@
 //! Compares the history with the final logs, and names the likely cause of each violation.
 
+mod blame;
 mod cause;
+mod output;
 #[cfg(test)]
 mod tests;
 
@@ -10,9 +12,11 @@ use std::{
 };
 
 pub(super) use self::cause::Cause;
+use self::{blame::Blame, output::Output};
 use super::{
     Guarantee,
-    history::{CommitKind, Consumption, History, Id, Partition, Producer, Write},
+    args::Topics,
+    history::{Consumption, History, Id, Partition, Producer, Write},
     logs::{Log, Logs},
     report::FaultReport,
     story::Story,
@@ -20,6 +24,7 @@ use super::{
 
 /// A partition and an offset.
 pub(super) type Position<'a> = (&'a Partition, i64);
+type Positions<'a> = BTreeMap<Id, Vec<Position<'a>>>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Finding {
@@ -31,21 +36,35 @@ pub(super) struct Finding {
     pub(super) at: Option<Duration>,
 }
 
+#[derive(Debug)]
+pub(super) struct Judgement {
+    /// The most specific cause first.
+    pub(super) findings: Vec<Finding>,
+    /// Why the run cannot pass even without a finding.
+    pub(super) doubt: Option<String>,
+    pub(super) totals: String,
+    pub(super) input_ids: Vec<Id>,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence<'a> {
     /// Taken before the logs were read.
     pub(super) history: &'a History,
     pub(super) logs: &'a Logs,
     pub(super) faults: &'a [FaultReport],
-    pub(super) input: Option<&'a str>,
-    pub(super) output: Option<&'a str>,
+    pub(super) inputs: &'a [String],
+    pub(super) outputs: &'a [Topics],
+    /// The ids that --feed has printed.
+    pub(super) accepted: &'a BTreeSet<Id>,
     pub(super) guarantee: Option<Guarantee>,
-    pub(super) is_drained: bool,
+    pub(super) is_ordered: bool,
+    /// What the application has not consumed.
+    pub(super) lag: Option<&'a str>,
+    pub(super) hung: &'a [Finding],
 }
 
 impl<'a> Evidence<'a> {
-    /// Returns the findings, the most specific cause first, or why there can be no verdict.
-    pub(super) fn judge(&self) -> Result<Vec<Finding>, String> {
+    pub(super) fn judge(&self) -> Judgement {
         let (lost, retried, skipped) = (
             self.lost_writes(),
             self.duplicated_retries(),
@@ -86,36 +105,76 @@ impl<'a> Evidence<'a> {
                 |at| Story::of_record(self, *at),
             ));
         }
-        if self.guarantee.is_some() {
-            match self.compare_output(&lost, &retried, &skipped) {
-                Err(reason) if findings.is_empty() => return Err(reason),
-                more => findings.extend(more.unwrap_or_default()),
+        let (input, mut doubt) = (self.input_ids(), None);
+        for topics in self.outputs {
+            let blame = Blame::new(self, topics, &retried, &skipped);
+            if let Err(reason) = Output::new(self, &input, topics).judge(&blame, &mut findings) {
+                doubt.get_or_insert(reason);
             }
-        } else if !self.is_drained {
+        }
+        self.explain_stall(&mut findings);
+        findings.sort_by_key(|finding| finding.cause);
+        Judgement {
+            findings,
+            doubt,
+            totals: self.totals(),
+            input_ids: input.into_keys().collect(),
+        }
+    }
+
+    /// A hung instance, or else the lag, says more than the records that are missing because of it.
+    fn explain_stall(&self, findings: &mut Vec<Finding>) {
+        let is_compared = self.guarantee.is_some() && !self.outputs.is_empty();
+        let story = Vec::from_iter(self.lag.map(str::to_owned));
+        let missing = findings
+            .extract_if(.., |it| it.cause == Cause::Stalled)
+            .map(|it| it.count)
+            .max();
+        if self.hung.is_empty() && self.lag.is_some() && (missing.is_some() || !is_compared) {
             let summary = "the application did not finish its input".to_owned();
             findings.push(Finding {
                 cause: Cause::Stalled,
                 summary,
-                count: 1,
-                story: Vec::new(),
+                count: missing.unwrap_or(1),
+                story,
                 at: None,
             });
         }
-        findings.sort_by_key(|finding| finding.cause);
-        Ok(findings)
+        findings.extend_from_slice(self.hung);
     }
 
-    pub(super) fn totals(&self) -> String {
-        let count = |topic| {
-            self.logs_of(topic)
+    /// Returns the ids that the application must process.
+    fn input_ids(&self) -> Positions<'a> {
+        let mut ids = self.ids_in(self.inputs);
+        // Otherwise the input topics decide: the application is not to blame for a record that --feed lost.
+        if ids.is_empty()
+            || self
+                .history
+                .writes
+                .iter()
+                .any(|it| it.partition.is_in(self.inputs))
+        {
+            for id in self.accepted {
+                ids.entry(*id).or_default();
+            }
+        }
+        ids
+    }
+
+    fn totals(&self) -> String {
+        let count = |topics| {
+            self.logs_of(topics)
                 .map(|(_, log)| log.committed().count())
                 .sum::<usize>()
         };
-        let topics = [(self.input, "input"), (self.output, "output")].into_iter();
-        let mut parts: Vec<String> = topics
-            .filter(|(topic, _)| topic.is_some())
-            .map(|(topic, name)| format!("{} {name} records", count(topic)))
-            .collect();
+        let outputs = self.outputs.concat();
+        let topics = [(self.inputs, "input"), (&outputs, "output")]
+            .into_iter()
+            .filter(|(topics, _)| !topics.is_empty());
+        let mut parts = Vec::from_iter(
+            (!self.accepted.is_empty()).then(|| format!("{} accepted ids", self.accepted.len())),
+        );
+        parts.extend(topics.map(|(topics, name)| format!("{} {name} records", count(topics))));
         parts.push(format!(
             "{} acknowledged writes",
             self.history.acknowledged_since(Duration::ZERO).count()
@@ -123,16 +182,16 @@ impl<'a> Evidence<'a> {
         parts.join(", ")
     }
 
-    fn logs_of(&self, topic: Option<&'a str>) -> impl Iterator<Item = (&'a Partition, &'a Log)> {
+    fn logs_of(&self, topics: &[String]) -> impl Iterator<Item = (&'a Partition, &'a Log)> {
         self.logs
             .iter()
-            .filter(move |(partition, _)| Some(&*partition.topic) == topic)
+            .filter(move |(partition, _)| partition.is_in(topics))
     }
 
-    /// Returns where each id is in a topic, under `read_committed`.
-    pub(super) fn ids_in(&self, topic: Option<&'a str>) -> BTreeMap<Id, Vec<Position<'a>>> {
-        let mut ids: BTreeMap<Id, Vec<Position<'a>>> = BTreeMap::new();
-        for (partition, log) in self.logs_of(topic) {
+    /// Returns where each id is in these topics, under `read_committed`.
+    pub(super) fn ids_in(&self, topics: &[String]) -> Positions<'a> {
+        let mut ids = Positions::new();
+        for (partition, log) in self.logs_of(topics) {
             for (offset, content) in log.committed() {
                 content
                     .ids
@@ -154,6 +213,19 @@ impl<'a> Evidence<'a> {
                 .records
                 .get(&offset)
                 .is_some_and(|stored| stored.content.hash != write.content.hash)
+    }
+
+    fn is_read_again(&self, (partition, offset): Position<'_>) -> bool {
+        let fetches = self
+            .history
+            .consumed
+            .get(partition)
+            .into_iter()
+            .flat_map(|it| &it.fetches);
+        fetches
+            .filter(|it| it.offsets.contains(&offset))
+            .nth(1)
+            .is_some()
     }
 
     fn lost_writes(&self) -> Vec<&'a Write> {
@@ -228,11 +300,11 @@ impl<'a> Evidence<'a> {
 
     fn delivered_aborted_records(&self) -> Vec<Position<'a>> {
         // A client can also ask for `read_committed` and not filter.
-        let (mut delivered, output) = (Vec::new(), self.ids_in(self.output));
+        let (mut delivered, output) = (Vec::new(), self.ids_in(&self.outputs.concat()));
         for (partition, consumption, log) in self.consumed() {
             let fetched = consumption.fetched(|fetch| !fetch.is_read_committed);
             let aborted = log.records.iter().filter(|(offset, stored)| {
-                let is_copied = Some(&*partition.topic) == self.input
+                let is_copied = partition.is_in(self.inputs)
                     && stored.content.ids.iter().any(|id| output.contains_key(id));
                 stored.is_aborted && (fetched(**offset) || is_copied)
             });
@@ -240,110 +312,6 @@ impl<'a> Evidence<'a> {
         }
         delivered
     }
-
-    /// Returns the ids whose writes may be lost through `acks`, were retried, were not transactional, and reached the output.
-    fn ids_by_write(&self, lost: &[&Write], retried: &[&Write]) -> [BTreeSet<Id>; 4] {
-        // A topic that nobody reads, such as an audit log, is not on the way to the output.
-        let is_on_path = |write: &&Write| {
-            Some(&*write.partition.topic) == self.output
-                || self.history.consumed.contains_key(&write.partition)
-        };
-        let writes = || self.history.writes.iter().filter(is_on_path);
-        let lost = lost
-            .iter()
-            .copied()
-            .filter(is_on_path)
-            .filter(|write| write.acks != -1);
-        let lost = ids_of(lost.chain(writes().filter(|write| write.acks == 0)));
-        let retried = ids_of(retried.iter().copied().filter(is_on_path));
-        let plain = ids_of(writes().filter(|write| write.producer != Producer::Transactional));
-        let written = ids_of(
-            self.history
-                .acknowledged_since(Duration::ZERO)
-                .filter(|it| Some(&*it.partition.topic) == self.output),
-        );
-        [lost, retried, plain, written]
-    }
-
-    /// Looks for each input id in the output.
-    fn compare_output(
-        &self,
-        lost: &[&Write],
-        retried: &[&Write],
-        skipped: &[Position<'_>],
-    ) -> Result<Vec<Finding>, String> {
-        let (input, output) = (self.ids_in(self.input), self.ids_in(self.output));
-        if self.is_drained && !input.keys().any(|id| output.contains_key(id)) {
-            let topic = self.output.unwrap_or_default();
-            return Err(format!(
-                "no record in {topic:?} has an input id in its key, value or headers; --check can judge other output"
-            ));
-        }
-        let [lost, retried, plain, written] = self.ids_by_write(lost, retried);
-        let last_skipped: BTreeMap<&Partition, i64> = skipped.iter().copied().collect();
-        let committed: BTreeMap<_, _> = self
-            .consumed()
-            .filter_map(|(partition, it, _)| Some((partition, it.highest_commit()?)))
-            .collect();
-        let has_commit = |kind| {
-            self.history
-                .of_topic(self.input.unwrap_or_default())
-                .any(|(_, it)| it.has_commit(kind))
-        };
-        let (has_plain_commits, has_unfenced_commits) = (
-            has_commit(CommitKind::Plain),
-            has_commit(CommitKind::Unfenced),
-        );
-        let mut violations: BTreeMap<(Cause, &str), Vec<Position<'_>>> = BTreeMap::new();
-        for (id, positions) in &input {
-            let (partition, offset) = positions[0];
-            let is_committed = committed.get(partition) > Some(&offset);
-            let (missing, repeated) = ("missing from the output", "in the output more than once");
-            let violation = match output.get(id).map_or(0, Vec::len) {
-                0 if lost.contains(id) => (Cause::Acks, missing),
-                0 if last_skipped.get(partition) >= Some(&offset) => (Cause::OffsetReset, missing),
-                0 if !self.is_drained && (!is_committed || !has_plain_commits) => {
-                    (Cause::Stalled, missing)
-                }
-                0 if is_committed
-                    && has_plain_commits
-                    && written.contains(id)
-                    && !plain.contains(id) =>
-                {
-                    (Cause::OffsetsOutside, missing)
-                }
-                0 if is_committed && has_plain_commits && !written.contains(id) => {
-                    (Cause::CommitBeforeOutput, missing)
-                }
-                0 => (Cause::Unknown, missing),
-                1 => continue,
-                _ if self.guarantee != Some(Guarantee::ExactlyOnce) => continue,
-                _ if retried.contains(id) => (Cause::Retry, repeated),
-                _ if plain.contains(id) => (Cause::NoTransaction, repeated),
-                _ if has_unfenced_commits => (Cause::Zombie, repeated),
-                _ if has_plain_commits => (Cause::OffsetsOutside, repeated),
-                _ => (Cause::Unknown, repeated),
-            };
-            violations
-                .entry(violation)
-                .or_default()
-                .push((partition, offset));
-        }
-        let findings = violations.into_iter();
-        Ok(findings
-            .filter_map(|((cause, what), records)| {
-                finding(cause, &records, "input", what, |at| {
-                    Story::of_record(self, *at)
-                })
-            })
-            .collect())
-    }
-}
-
-fn ids_of<'a>(writes: impl Iterator<Item = &'a Write>) -> BTreeSet<Id> {
-    writes
-        .flat_map(|write| write.content.ids.iter().copied())
-        .collect()
 }
 
 fn finding<T>(

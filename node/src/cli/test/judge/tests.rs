@@ -2,7 +2,7 @@ use std::ops::Range;
 
 use super::{
     super::{
-        history::{Commit, Content, Fetch},
+        history::{Commit, CommitKind, Content, Event, Fetch},
         logs::Stored,
     },
     *,
@@ -18,6 +18,7 @@ struct Case {
     producer: Producer,
     acks: i16,
     is_drained: bool,
+    is_ordered: bool,
 }
 
 fn partition(topic: &str) -> Partition {
@@ -29,7 +30,10 @@ fn partition(topic: &str) -> Partition {
 
 fn content(id: u32) -> Content {
     Content::new(
-        (None, Some(format!("{{\"a\":\"{}\"}}", Id(id)).as_bytes())),
+        (
+            Some(b"key"),
+            Some(format!("{{\"a\":\"{}\"}}", Id(id)).as_bytes()),
+        ),
         [].into_iter(),
         7,
     )
@@ -44,6 +48,7 @@ impl Case {
             producer,
             acks: -1,
             is_drained: true,
+            is_ordered: false,
         };
         assert!((0..4).all(|id| case.store("in", id) == i64::from(id)));
         case
@@ -114,6 +119,8 @@ impl Case {
             producer,
             acks,
             acknowledged,
+            error: None,
+            transaction: None,
         });
         self
     }
@@ -131,22 +138,24 @@ impl Case {
     }
 
     fn judge(&self, guarantee: Option<Guarantee>) -> Result<Vec<Finding>, String> {
-        let Self {
-            history,
-            logs,
-            is_drained,
-            ..
-        } = self;
-        Evidence {
-            history,
-            logs,
+        let evidence = Evidence {
+            history: &self.history,
+            logs: &self.logs,
             faults: &[],
-            input: Some("in"),
-            output: Some("out"),
+            inputs: &["in".to_owned()],
+            outputs: &[vec!["out".to_owned()]],
+            accepted: &BTreeSet::new(),
             guarantee,
-            is_drained: *is_drained,
-        }
-        .judge()
+            is_ordered: self.is_ordered,
+            lag: (!self.is_drained).then_some("it lags"),
+            hung: &[],
+        };
+        let Judgement {
+            findings, doubt, ..
+        } = evidence.judge();
+        doubt
+            .filter(|_| findings.is_empty())
+            .map_or(Ok(findings), Err)
     }
 
     fn causes(&self, guarantee: Option<Guarantee>) -> Vec<(Cause, usize)> {
@@ -238,7 +247,11 @@ fn missing_output_is_traced_to_its_cause() {
         [(Cause::OffsetReset, 1), (Cause::OffsetReset, 2)]
     );
     let early = consumed(Producer::Idempotent, CommitKind::Plain).write(&[0, 1, 3]);
-    assert_eq!(early.causes(ALO), [(Cause::CommitBeforeOutput, 1)]);
+    assert_eq!(early.causes(ALO), [(Cause::Unknown, 1)]);
+    assert_eq!(
+        early.send(2, None).causes(ALO),
+        [(Cause::CommitBeforeOutput, 1)]
+    );
     let aborted = |kind| {
         consumed(Producer::Transactional, kind)
             .write(&[0, 1, 2, 3])
@@ -277,7 +290,9 @@ fn repeated_output_is_traced_to_its_cause() {
             Cause::Unknown,
         ),
     ] {
-        let case = consumed(producer, kind).write(&[0, 1, 1, 2, 3]);
+        let case = consumed(producer, kind)
+            .fetch(1..4, true)
+            .write(&[0, 1, 1, 2, 3]);
         assert_eq!(
             (case.causes(EOS), case.causes(ALO)),
             (vec![(cause, 1)], vec![])
@@ -317,10 +332,104 @@ fn aborted_input_must_not_be_delivered() {
 #[test]
 fn output_without_any_id_cannot_be_judged() {
     let reason = consumed(Producer::Idempotent, CommitKind::Plain)
+        .write(&[9])
         .judge(ALO)
         .unwrap_err();
     assert!(
         reason.contains("no record in \"out\" has an input id"),
         "{reason}"
     );
+}
+
+#[test]
+fn an_empty_output_or_an_unnamed_dead_letter_topic_cannot_be_judged() {
+    let case = consumed(Producer::Idempotent, CommitKind::Plain);
+    assert!(case.judge(None).unwrap_err().contains("stayed empty"));
+    let mut case = case.write(&[0, 1, 3]).send(2, Some(0));
+    case.history.writes[3].partition = partition("dead");
+    case.store("dead", 2);
+    assert!(case.judge(ALO).unwrap_err().ends_with("--output out,dead"));
+    // With the other ids too, it is an audit log.
+    case.store("dead", 0);
+    assert_eq!(case.causes(ALO), [(Cause::Unknown, 1)]);
+}
+
+#[test]
+fn a_replay_is_in_order_and_a_swap_is_not() {
+    let causes = |ids| {
+        Case {
+            is_ordered: true,
+            ..consumed(Producer::Idempotent, CommitKind::Plain)
+        }
+        .write(ids)
+        .causes(ALO)
+    };
+    assert_eq!(causes(&[0, 2, 1, 2, 3, 0]), []);
+    assert_eq!(causes(&[0, 2, 1, 3]), [(Cause::Order, 1)]);
+}
+
+#[test]
+fn the_records_of_one_transaction_count_once() {
+    let causes = |ids, per_transaction: u64| {
+        let mut case = consumed(Producer::Transactional, CommitKind::Transactional).write(ids);
+        for (index, write) in (0..).zip(&mut case.history.writes) {
+            write.transaction = Some((1, 0, index / per_transaction));
+        }
+        case.causes(EOS)
+    };
+    assert_eq!(causes(&[0, 0, 1, 1, 2, 2, 3, 3], 2), []);
+    assert_eq!(causes(&[0, 0, 1, 1, 2, 2, 3, 3], 1), [(Cause::Unknown, 4)]);
+    assert_eq!(causes(&[0, 1, 1, 2, 3], 9), [(Cause::Unknown, 1)]);
+}
+
+#[test]
+fn the_events_around_a_commit_decide_the_cause() {
+    for (producer, kind, event, at_ms, cause) in [
+        (
+            Producer::Idempotent,
+            CommitKind::Plain,
+            Event::Sigterm,
+            8_000,
+            Cause::CommitAtShutdown,
+        ),
+        (
+            Producer::Idempotent,
+            CommitKind::Plain,
+            Event::Rebalance,
+            9_010,
+            Cause::Unknown,
+        ),
+        (
+            Producer::Idempotent,
+            CommitKind::Plain,
+            Event::Rebalance,
+            1_000,
+            Cause::CommitBeforeOutput,
+        ),
+        (
+            Producer::Transactional,
+            CommitKind::Transactional,
+            Event::Abort,
+            8_000,
+            Cause::NoRewind,
+        ),
+    ] {
+        let mut case = consumed(producer, kind).write(&[0, 1, 2]).send(3, None);
+        case.input().commits[0].at = Duration::from_secs(9);
+        case.history
+            .events
+            .push((Duration::from_millis(at_ms), 1, event));
+        assert_eq!(case.causes(ALO), [(cause, 1)]);
+    }
+}
+
+#[test]
+fn a_redelivery_that_is_dropped_is_no_early_commit() {
+    let mut case = consumed(Producer::Idempotent, CommitKind::Plain)
+        .fetch(0..4, true)
+        .write(&[0, 1, 2])
+        .send(3, None);
+    case.input().fetches[1].instance = 2;
+    case.input().commits[0].instance = 2;
+    assert_eq!(case.causes(ALO), [(Cause::Unknown, 1)]);
 }

@@ -1,5 +1,8 @@
 //! Builds the history from the requests on the instances' listeners.
 
+mod groups;
+mod share;
+
 use std::{
     collections::BTreeMap,
     ops::Range,
@@ -11,22 +14,27 @@ use bytes::Bytes;
 use seedlog_core::{
     batch::{BatchIter, Records},
     protocol::{
-        ClientRequest, DecodeLimits, FetchRequest, KafkaString, KafkaUuid, Listener,
+        ApiKey, ClientRequest, DecodeLimits, FetchRequest, KafkaString, KafkaUuid, Listener,
         ProduceRequest, RequestBody, decode_request, decode_response,
         messages::{self, wire},
     },
 };
 
-use super::history::{Commit, CommitKind, Content, Fetch, History, Partition, Producer, Write};
+use super::{
+    brokers,
+    history::{Commit, Content, Event, Fetch, History, Partition, Producer, Write},
+    incarnation::Incarnation,
+};
 use crate::{
     cli::frames::flatten,
-    embedded::FIRST_EXTRA_LISTENER,
     faults::{Observer, OnResponse},
 };
 
 /// The verdict needs the history and the records in memory.
 const EVENTS_MAX: usize = 1_000_000;
 const RECORD_BYTES_MAX: usize = 256 << 20;
+/// The requests of a dead process can arrive this late. Its successor starts later.
+const IN_FLIGHT: Duration = Duration::from_millis(150);
 
 #[derive(Debug)]
 pub(super) struct Recorder {
@@ -39,6 +47,10 @@ struct State {
     history: History,
     /// Newer requests name a topic only by the id that Metadata returned.
     topics: Vec<(KafkaUuid, Arc<str>)>,
+    /// By producer id.
+    ended_transactions: BTreeMap<i64, u64>,
+    /// When each producer added offsets to its open transaction.
+    open_commits: BTreeMap<i64, Vec<Duration>>,
     events: usize,
     record_bytes: usize,
 }
@@ -49,9 +61,51 @@ struct Origin {
     instance: u16,
     broker: i32,
     version: i16,
+    at: Duration,
 }
 
 impl State {
+    /// Returns the process that sent a request, unless it has ended.
+    fn sender(&mut self, origin: Origin) -> Option<&mut Incarnation> {
+        Some(
+            self.history
+                .incarnations
+                .entry(origin.instance)
+                .or_default(),
+        )
+        .filter(|it| it.since <= origin.at)
+    }
+
+    fn on_output(&mut self, origin: Origin) {
+        if let Some(it) = self.sender(origin) {
+            (it.last_output, it.outputs) = (origin.at.max(it.last_output), it.outputs + 1);
+        }
+    }
+
+    fn on_request(&mut self, origin: Origin, api: ApiKey) {
+        self.history.connected.insert(origin.instance);
+        if matches!(
+            api,
+            ApiKey::Produce | ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit
+        ) {
+            self.on_output(origin);
+        }
+        let (Some(it), name) = (self.sender(origin), api.spec().name) else {
+            return;
+        };
+        match api {
+            ApiKey::Fetch | ApiKey::ShareFetch => it.last_poll = Some(origin.at),
+            ApiKey::ApiVersions
+            | ApiKey::Metadata
+            | ApiKey::FindCoordinator
+            | ApiKey::OffsetForLeaderEpoch => {}
+            _ if ["Heartbeat", "Sasl", "Telemetry"]
+                .iter()
+                .any(|it| name.contains(it)) => {}
+            _ => it.last_request = Some((origin.at, name)),
+        }
+    }
+
     fn partition(&self, name: &KafkaString, id: KafkaUuid, index: i32) -> Option<Partition> {
         let known = self.topics.iter().find(|(known_id, known)| {
             if name.is_empty() {
@@ -73,7 +127,7 @@ impl State {
     fn on_commit(&mut self, partition: Option<Partition>, group: &KafkaString, commit: Commit) {
         if let Some(partition) = partition {
             let consumption = self.history.consumed.entry(partition).or_default();
-            consumption.groups.insert(group.as_str().to_owned());
+            consumption.groups.insert(group.to_string(), commit.offset);
             consumption.commits.push(commit);
             self.events += 1;
         }
@@ -96,8 +150,45 @@ impl Recorder {
         read(&self.lock().history)
     }
 
-    pub(super) fn on_restart(&self, instance: u16) {
-        self.lock().history.restarts.push((self.now(), instance));
+    /// Returns the process that has ended.
+    pub(super) fn on_restart(&self, instance: u16) -> Incarnation {
+        let history = &mut self.lock().history;
+        history.restarts.push((self.now(), instance));
+        let next = Incarnation {
+            since: self.now() + IN_FLIGHT,
+            ..Default::default()
+        };
+        history
+            .incarnations
+            .insert(instance, next)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn on_event(&self, instance: u16, event: Event) {
+        let mut state = self.lock();
+        state.history.events.push((self.now(), instance, event));
+        state.events += 1;
+    }
+
+    fn decode(
+        &self,
+        broker: i32,
+        listener: u16,
+        frame: &Bytes,
+    ) -> Option<(Origin, ApiKey, RequestBody)> {
+        let instance = instance_of(listener).filter(|_| !self.lock().is_full())?;
+        let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
+        let (version, at) = (request.header.version, self.now());
+        Some((
+            Origin {
+                instance,
+                broker,
+                version,
+                at,
+            },
+            request.header.api,
+            request.body,
+        ))
     }
 
     pub(super) fn check_limits(&self) -> Result<(), String> {
@@ -128,8 +219,13 @@ impl Recorder {
         })
     }
 
-    fn on_produce(self: Arc<Self>, origin: Origin, request: &ProduceRequest) -> OnResponse {
-        let mut state = self.lock();
+    /// Returns the positions of each partition's records among the writes.
+    fn add_writes(
+        &self,
+        state: &mut State,
+        origin: Origin,
+        request: &ProduceRequest,
+    ) -> BTreeMap<Partition, Range<usize>> {
         let at = self.now();
         let mut batches: BTreeMap<Partition, Range<usize>> = BTreeMap::new();
         for (topic, data) in request
@@ -149,6 +245,11 @@ impl Recorder {
                     header if header.has_producer_id() => Producer::Idempotent,
                     _ => Producer::Plain,
                 };
+                let (id, epoch) = (
+                    batch.header().producer_id(),
+                    batch.header().producer_epoch(),
+                );
+                let ended = state.ended_transactions.get(&id).copied().unwrap_or(0);
                 let Ok(records) = Records::open(batch.bytes(), RECORD_BYTES_MAX) else {
                     continue;
                 };
@@ -173,21 +274,19 @@ impl Recorder {
                         producer,
                         acks: request.acks,
                         acknowledged: None,
+                        error: None,
+                        transaction: (producer == Producer::Transactional)
+                            .then_some((id, epoch, ended)),
                     });
                 }
             }
             batches.insert(partition, first..state.history.writes.len());
         }
-        drop(state);
-        self.on_produce_response(origin, batches)
+        batches
     }
 
-    /// `batches` has the positions of each partition's records among the writes.
-    fn on_produce_response(
-        self: Arc<Self>,
-        origin: Origin,
-        mut batches: BTreeMap<Partition, Range<usize>>,
-    ) -> OnResponse {
+    fn on_produce(self: Arc<Self>, origin: Origin, request: &ProduceRequest) -> OnResponse {
+        let mut batches = self.add_writes(&mut self.lock(), origin, request);
         self.on_response::<wire::produce_request::ProduceRequestData>(
             origin,
             move |state, response, _, is_sent| {
@@ -195,7 +294,7 @@ impl Recorder {
                     for result in topic
                         .partition_responses
                         .iter()
-                        .filter(|result| result.error_code == 0 && result.base_offset >= 0)
+                        .filter(|result| result.error_code != 0 || result.base_offset >= 0)
                     {
                         let partition = state.partition(&topic.name, topic.topic_id, result.index);
                         let batch = partition
@@ -205,7 +304,10 @@ impl Recorder {
                             .iter_mut()
                             .zip(result.base_offset..)
                         {
-                            write.acknowledged = Some(offset);
+                            match result.error_code {
+                                0 => write.acknowledged = Some(offset),
+                                code => write.error = Some(code),
+                            }
                         }
                     }
                 }
@@ -276,98 +378,6 @@ impl Recorder {
         )
     }
 
-    /// A response lists the partitions in any order.
-    fn on_offset_commit(
-        self: Arc<Self>,
-        origin: Origin,
-        request: messages::OffsetCommitRequestData,
-    ) -> OnResponse {
-        self.on_response::<messages::OffsetCommitRequestData>(
-            origin,
-            move |state, response, at, _| {
-                for topic in &request.topics {
-                    let results = response.topics.iter().filter(|result| {
-                        (&result.name, result.topic_id) == (&topic.name, topic.topic_id)
-                    });
-                    let accepted: Vec<i32> = results
-                        .flat_map(|topic| &topic.partitions)
-                        .filter(|it| it.error_code == 0)
-                        .map(|it| it.partition_index)
-                        .collect();
-                    for commit in topic
-                        .partitions
-                        .iter()
-                        .filter(|commit| accepted.contains(&commit.partition_index))
-                    {
-                        let partition =
-                            state.partition(&topic.name, topic.topic_id, commit.partition_index);
-                        let (instance, offset) = (origin.instance, commit.committed_offset);
-                        state.on_commit(
-                            partition,
-                            &request.group_id,
-                            Commit {
-                                at,
-                                instance,
-                                offset,
-                                kind: CommitKind::Plain,
-                            },
-                        );
-                    }
-                }
-            },
-        )
-    }
-
-    fn on_txn_offset_commit(
-        self: Arc<Self>,
-        origin: Origin,
-        request: messages::TxnOffsetCommitRequestData,
-    ) -> OnResponse {
-        let kind = if request.generation_id < 0 {
-            CommitKind::Unfenced
-        } else {
-            CommitKind::Transactional
-        };
-        self.on_response::<messages::TxnOffsetCommitRequestData>(
-            origin,
-            move |state, response, at, _| {
-                for topic in &request.topics {
-                    let results = response
-                        .topics
-                        .iter()
-                        .filter(|result| result.name == topic.name);
-                    let accepted: Vec<i32> = results
-                        .flat_map(|topic| &topic.partitions)
-                        .filter(|it| it.error_code == 0)
-                        .map(|it| it.partition_index)
-                        .collect();
-                    for commit in topic
-                        .partitions
-                        .iter()
-                        .filter(|commit| accepted.contains(&commit.partition_index))
-                    {
-                        let partition = state.partition(
-                            &topic.name,
-                            KafkaUuid::default(),
-                            commit.partition_index,
-                        );
-                        let (instance, offset) = (origin.instance, commit.committed_offset);
-                        state.on_commit(
-                            partition,
-                            &request.group_id,
-                            Commit {
-                                at,
-                                instance,
-                                offset,
-                                kind,
-                            },
-                        );
-                    }
-                }
-            },
-        )
-    }
-
     fn on_metadata(self: Arc<Self>, origin: Origin) -> OnResponse {
         self.on_response::<messages::MetadataRequestData>(origin, |state, response, _, _| {
             for topic in response.topics.iter().filter(|topic| topic.error_code == 0) {
@@ -388,30 +398,69 @@ impl Observer for Recorder {
         listener: u16,
         frame: &Bytes,
     ) -> Option<OnResponse> {
-        let instance = listener
-            .checked_sub(FIRST_EXTRA_LISTENER)
-            .filter(|_| !self.lock().is_full())?
-            + 1;
-        self.lock().history.connected.insert(instance);
-        let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
-        let origin = Origin {
-            instance,
-            broker,
-            version: request.header.version,
-        };
-        Some(match request.body {
+        let (origin, api, body) = self.decode(broker, listener, frame)?;
+        self.lock().on_request(origin, api);
+        Some(match body {
             RequestBody::Produce(request) => self.on_produce(origin, &request),
             RequestBody::Fetch(request) => self.on_fetch(origin, &request),
             RequestBody::OffsetCommit(request) => self.on_offset_commit(origin, request),
             RequestBody::TxnOffsetCommit(request) => self.on_txn_offset_commit(origin, request),
             RequestBody::Metadata(_) => self.on_metadata(origin),
-            RequestBody::JoinGroup(_)
-            | RequestBody::ConsumerGroupHeartbeat(_)
-            | RequestBody::OffsetFetch(_) => {
-                self.lock().history.uses_groups = true;
+            RequestBody::ShareFetch(request) => self.on_share_fetch(origin, request),
+            RequestBody::ShareAcknowledge(request) => self.on_share_acknowledge(origin, request),
+            RequestBody::JoinGroup(request) => self.on_join(origin, request),
+            RequestBody::Heartbeat(request) => {
+                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
+            }
+            RequestBody::ConsumerGroupHeartbeat(request) => {
+                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
+            }
+            RequestBody::ShareGroupHeartbeat(request) => {
+                self.on_heartbeat(origin, &request, |it| &it.group_id, |it| it.error_code)
+            }
+            RequestBody::OffsetFetch(request) => {
+                self.on_group(
+                    origin,
+                    request
+                        .groups
+                        .first()
+                        .map_or(&request.group_id, |it| &it.group_id),
+                );
+                return None;
+            }
+            RequestBody::EndTxn(request) => {
+                self.on_end_txn(origin, &request);
                 return None;
             }
             _ => return None,
         })
     }
+
+    fn on_held(&self, broker: i32, listener: u16, frame: &Bytes) {
+        if let Some((origin, _, RequestBody::Produce(request))) =
+            self.decode(broker, listener, frame)
+        {
+            let state = &mut *self.lock();
+            let first = state.history.writes.len();
+            self.add_writes(state, origin, &request);
+            state
+                .history
+                .held
+                .extend(state.history.writes.drain(first..));
+        }
+    }
+
+    fn on_connected(&self, listener: u16) -> Option<Arc<()>> {
+        let incarnations = &mut self.lock().history.incarnations;
+        Some(Arc::clone(
+            &incarnations
+                .entry(instance_of(listener)?)
+                .or_default()
+                .connections,
+        ))
+    }
+}
+
+fn instance_of(listener: u16) -> Option<u16> {
+    Some(listener.checked_sub(brokers::listener(1))? + 1)
 }

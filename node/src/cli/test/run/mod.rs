@@ -1,20 +1,27 @@
 //! One run: start, faults, drain, verdict.
 
-mod waits;
+mod drain;
+mod recovery;
+mod start;
+mod verdict;
 
 use std::{
-    collections::BTreeSet, fmt::Display, fs, pin::pin, process::Command, sync::Arc, time::Duration,
+    fmt::Display,
+    pin::pin,
+    process::{Command, ExitStatus},
+    sync::{Arc, Weak},
+    time::Duration,
 };
 
-use tokio::time;
+use tokio::{net::TcpListener, task::JoinSet, time};
 
 use super::{
     TestArgs,
+    brokers::{self, listener},
     feeder::Feeder,
     history::History,
+    incarnation::Member,
     instances::{Directory, Instance, Process, tail},
-    judge::{Cause, Evidence, Finding},
-    logs::{self, Logs},
     plan,
     recorder::Recorder,
     report::{Activity, FaultReport, RunReport},
@@ -22,24 +29,13 @@ use super::{
 };
 use crate::{
     cli::output::remark,
-    client::{Admin, Client, Topic, connect},
-    embedded::{Cluster, FIRST_EXTRA_LISTENER},
+    client::{Admin, Client, connect},
+    embedded::Cluster,
 };
 
-/// Failovers and KIP-848 sessions are shorter than by default, so that a run takes about a minute.
-const BROKER_SETTINGS: [(&str, &str); 7] = [
-    ("broker.session.timeout.ms", "2000"),
-    ("broker.heartbeat.interval.ms", "300"),
-    ("group.initial.rebalance.delay.ms", "1000"),
-    ("group.consumer.min.session.timeout.ms", "6000"),
-    ("group.consumer.session.timeout.ms", "6000"),
-    ("group.consumer.min.heartbeat.interval.ms", "500"),
-    ("group.consumer.heartbeat.interval.ms", "500"),
-];
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The wait for something that need not happen.
 pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
-const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Why the run cannot be judged.
 pub(super) type Result<T> = std::result::Result<T, String>;
@@ -56,12 +52,20 @@ pub(super) struct Run<'a> {
     faults: Vec<FaultReport>,
     /// When which instance exited without being killed.
     exits: Vec<(Duration, u16)>,
+    /// The connections of the processes that ended since the last fault.
+    ended: Vec<(u16, Weak<()>)>,
+    tasks: JoinSet<()>,
 }
 
 /// Fails only if the cluster or the topics cannot be set up.
 pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
     let mut run = Run::set_up(args).await.map_err(|error| error.to_string())?;
+    run.create_topics().await?;
     let outcome = run.execute(seed).await;
+    run.tasks.shutdown().await;
+    if let Some(feeder) = run.feeder.take() {
+        feeder.abort();
+    }
     let seconds = run.now();
     let Run {
         recorder,
@@ -72,6 +76,10 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         exits,
         ..
     } = run;
+    let last_exits = (1..)
+        .zip(&instances)
+        .filter_map(|(number, it)| Some((number, it.exits()?.clone())))
+        .collect();
     drop((instances, cluster));
     let activity = recorder.read(|history| Activity::of(history, args.instances, seconds, &exits));
     let has_passed = outcome
@@ -89,6 +97,7 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
         totals,
         faults,
         activity,
+        exits: last_exits,
         directory,
     })
 }
@@ -96,22 +105,15 @@ pub(super) async fn run(args: &TestArgs, seed: u64) -> Result<RunReport> {
 impl<'a> Run<'a> {
     async fn set_up(args: &'a TestArgs) -> std::result::Result<Self, Box<dyn std::error::Error>> {
         let (recorder, directory) = (Arc::new(Recorder::new()), Directory::create()?);
-        let recordings = directory.join("recordings").display().to_string();
-        let overrides = args
-            .overrides
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
-        let settings: Vec<_> = BROKER_SETTINGS
-            .into_iter()
-            .chain([("seedlog.record.dir", &*recordings)])
-            .chain(overrides)
-            .collect();
-        let cluster = Cluster::start_observed(
-            args.brokers,
-            &settings,
-            args.instances,
-            Some(Arc::clone(&recorder) as _),
-        )?;
+        let cluster =
+            brokers::start(args, Arc::clone(&recorder), &directory.join("recordings")).await?;
+        let mut tasks = JoinSet::new();
+        if let Some(address) = args.listen {
+            let socket = TcpListener::bind(address)
+                .await
+                .map_err(|error| format!("cannot listen on {address}: {error}"))?;
+            tasks.spawn(brokers::forward(socket, cluster.addresses(listener(1))));
+        }
         let client = connect(&cluster.bootstrap())?
             .with("client.id", "seedlog-test")
             .with("allow.auto.create.topics", false)
@@ -120,17 +122,11 @@ impl<'a> Run<'a> {
                 "default.api.timeout.ms",
                 args.timeout().max(SHORT_TIMEOUT).as_millis(),
             );
-        let admin = client.with("request.timeout.ms", 30_000).admin()?;
-        let topics: BTreeSet<&str> = args.workload.all_topics().collect();
-        for topic in &topics {
-            admin
-                .create_topic(Topic::new(topic, args.workload.partitions))
-                .await?;
-        }
+
         let instance = |number| {
             Instance::new(
                 number,
-                &args.command,
+                args,
                 &cluster.addresses(listener(number)),
                 &directory,
             )
@@ -150,105 +146,29 @@ impl<'a> Run<'a> {
             directory,
             faults: Vec::new(),
             exits: Vec::new(),
+            ended: Vec::new(),
+            tasks,
         })
-    }
-
-    /// Returns the findings, and a line of totals.
-    async fn execute(&mut self, seed: u64) -> Result<(Vec<Finding>, String)> {
-        let has_recovered = self.inject_faults(seed).await?;
-        let is_drained = self
-            .drain(if has_recovered {
-                self.args.timeout()
-            } else {
-                SHORT_TIMEOUT
-            })
-            .await?;
-        self.progress("reading the topics");
-        let deadline = self.now() + self.args.timeout();
-        let (logs, findings, totals) = loop {
-            let (writes, judged) = (
-                self.recorder.read(|history| history.writes.len()),
-                self.judge(is_drained).await?,
-            );
-            // Output can trail the input's offsets, for example behind a repartition topic.
-            let may_change = judged.1.as_ref().map_or(true, |findings| {
-                findings.first().is_some_and(|it| it.cause.may_be_delay())
-            });
-            if !may_change
-                || self.now() >= deadline
-                || !self
-                    .wait_for(SHORT_TIMEOUT, |history| history.writes.len() > writes)
-                    .await?
-            {
-                break judged;
-            }
-            self.sleep(STOP_TIMEOUT).await?;
-        };
-        let mut findings = findings?;
-        self.instances.iter_mut().for_each(Instance::terminate);
-        self.wait(STOP_TIMEOUT, |run| {
-            !run.instances.iter().any(Instance::is_running)
-        })
-        .await?;
-        self.instances.iter_mut().for_each(Instance::kill);
-        match self.check(&logs).await {
-            Err(reason) if findings.is_empty() => return Err(reason),
-            check => findings.extend(check.unwrap_or_default()),
-        }
-        let is_aimed = |fault: &FaultReport| fault.has_fired && !fault.kind.starts_with("broker-");
-        if findings.is_empty() && !has_recovered {
-            return Err(format!(
-                "the application did not work again within {} s of a fault, so the other faults were skipped",
-                self.args.timeout
-            ));
-        }
-        if findings.is_empty() && !self.faults.iter().any(is_aimed) {
-            return Err("no fault that is aimed at the application fired".to_owned());
-        }
-        Ok((findings, totals))
     }
 
     /// Returns whether the application recovered from each.
     async fn inject_faults(&mut self, seed: u64) -> Result<bool> {
         for step in plan::draw(seed, self.args.instances, self.args.brokers) {
+            // A restart needs no request as its trigger, so it could replace an instance that hangs.
+            if step.kind == plan::Kind::Restart && !self.await_recovery(true).await? {
+                return Ok(false);
+            }
             let Some(fault) = scenarios::perform(self, step).await? else {
                 continue;
             };
             self.progress(&fault);
             self.faults.push(fault);
-            if !self.await_recovery().await? {
+            if !self.await_recovery(false).await? {
                 self.progress("the application has not recovered; skipping the other faults");
                 return Ok(false);
             }
         }
-        Ok(true)
-    }
-
-    /// Returns the logs, the findings and the totals.
-    async fn judge(&mut self, is_drained: bool) -> Result<(Logs, Result<Vec<Finding>>, String)> {
-        let (workload, history, client) = (
-            &self.args.workload,
-            self.recorder.read(History::clone),
-            self.client.clone(),
-        );
-        let topics: BTreeSet<_> = workload
-            .all_topics()
-            .map(Arc::from)
-            .chain(history.topics())
-            .collect();
-        let logs = self.during(logs::read(&client, topics, &history)).await?;
-        let logs = logs.map_err(|error| format!("cannot read the topics: {error}"))?;
-        let evidence = Evidence {
-            history: &history,
-            logs: &logs,
-            faults: &self.faults,
-            input: workload.input.as_deref(),
-            output: workload.output.as_deref(),
-            guarantee: workload.expect,
-            is_drained,
-        };
-        let (findings, totals) = (evidence.judge(), evidence.totals());
-        Ok((logs, findings, totals))
+        self.await_recovery(true).await
     }
 
     pub(super) fn now(&self) -> Duration {
@@ -300,6 +220,13 @@ impl<'a> Run<'a> {
             .await
     }
 
+    pub(super) async fn await_exit(&mut self, number: u16, timeout: Duration) -> Result<bool> {
+        self.wait(timeout, |run| {
+            !run.instances[usize::from(number - 1)].is_running()
+        })
+        .await
+    }
+
     pub(super) async fn sleep(&mut self, duration: Duration) -> Result<()> {
         self.during(time::sleep(duration)).await
     }
@@ -317,57 +244,73 @@ impl<'a> Run<'a> {
                 self.progress(format_args!(
                     "instance {number} exited ({status}), and is restarted"
                 ));
-                self.recorder.on_restart(number);
+                self.kill(number);
                 self.exits.push((self.now(), number));
             }
         }
         Ok(())
     }
 
-    async fn check(&mut self, logs: &Logs) -> Result<Option<Finding>> {
-        let Some(script) = &self.args.check else {
-            return Ok(None);
-        };
-        self.progress("running the check");
-        let input = logs.iter().filter(|(partition, _)| {
-            Some(&*partition.topic) == self.args.workload.input.as_deref()
-        });
-        let ids: BTreeSet<_> = input
-            .flat_map(|(_, log)| log.committed())
-            .flat_map(|(_, content)| &content.ids)
-            .collect();
-        let (list, log) = (
-            self.directory.join("input-ids"),
-            self.directory.join("check.log"),
+    /// Kills an instance, which restarts unless it was terminated.
+    pub(super) fn kill(&mut self, number: u16) {
+        self.instance(number).kill();
+        let process = self.recorder.on_restart(number);
+        let connections = Arc::downgrade(&process.connections);
+        // The successor of a static member takes its place without a rebalance.
+        self.expire(
+            process.members.into_iter().filter(|it| !it.is_static),
+            &connections,
         );
-        let mut command = Command::new("sh");
-        self.directory.set_environment(
-            command.args(["-c", script]).env("SEEDLOG_INPUT_IDS", &list),
-            &self.cluster.bootstrap(),
-        );
-        let process = fs::write(
-            &list,
-            ids.iter().map(|id| format!("{id}\n")).collect::<String>(),
-        )
-        .and_then(|()| Process::spawn(&mut command, &log));
-        let mut process = process.map_err(|error| format!("cannot start the check: {error}"))?;
-        self.wait(self.args.timeout(), |_| process.exit_status().is_some())
-            .await?;
-        let status = process
-            .exit_status()
-            .ok_or_else(|| format!("the check did not exit within {} s", self.args.timeout))?;
-        let summary = format!("the check failed with {status}");
-        Ok((!status.success()).then(|| Finding {
-            cause: Cause::Check,
-            summary,
-            count: 1,
-            story: tail(&log),
-            at: None,
-        }))
+        self.ended.push((number, connections));
     }
-}
 
-/// Each instance has its own listener, which tells whose a request is.
-pub(super) const fn listener(instance: u16) -> u16 {
-    FIRST_EXTRA_LISTENER + instance - 1
+    /// Ends the members' sessions, so that a run does not wait for the application's session timeout.
+    /// It waits for `connections` to close: a process that survived its kill could hide that by exiting on its expiry.
+    pub(super) fn expire(
+        &mut self,
+        members: impl IntoIterator<Item = Member>,
+        connections: &Weak<()>,
+    ) {
+        while self.tasks.try_join_next().is_some() {}
+        for member in members {
+            let (bootstrap, connections) =
+                (brokers::bootstrap(&self.cluster), Weak::clone(connections));
+            self.tasks.spawn(async move {
+                while connections.strong_count() > 0 {
+                    time::sleep(POLL_INTERVAL).await;
+                }
+                brokers::expire(bootstrap, member).await;
+            });
+        }
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        self.directory
+            .shell(script, 0, &self.cluster.addresses(listener(0)))
+    }
+
+    /// Runs --setup or --check while no instance does. Returns its status and its last lines.
+    async fn run_command(
+        &self,
+        name: &str,
+        command: &mut Command,
+    ) -> Result<(ExitStatus, Vec<String>)> {
+        self.progress(format_args!("running the {name}"));
+        let (log, deadline) = (
+            self.directory.join(&format!("{name}.log")),
+            self.now() + self.args.timeout(),
+        );
+        let mut process = Process::spawn(command, &log)
+            .map_err(|error| format!("cannot start the {name}: {error}"))?;
+        while self.now() < deadline {
+            if let Some(status) = process.exit_status() {
+                return Ok((status, tail(&log)));
+            }
+            time::sleep(POLL_INTERVAL).await;
+        }
+        Err(format!(
+            "the {name} did not exit within {} s",
+            self.args.timeout
+        ))
+    }
 }

@@ -1,0 +1,84 @@
+//! Writes the input in the background.
+
+mod command;
+mod pace;
+mod records;
+
+use std::{collections::BTreeSet, process::Command, sync::Arc};
+
+use tokio::{sync::oneshot, task::JoinHandle};
+
+use self::{command::Feed, pace::Pace, records::Source};
+use super::{TestArgs, history::Id, instances::Directory, recorder::Recorder};
+use crate::client::Client;
+
+/// Bounds the memory that the verdict needs for the input.
+const RECORDS_MAX: u32 = 1_000_000;
+const BYTES_MAX: usize = 256 << 20;
+
+#[derive(Debug)]
+pub(super) struct Feeder {
+    /// `None` with --feed.
+    pub(super) source: Option<Source>,
+    /// Dropped to end the task.
+    running: oneshot::Sender<()>,
+    task: JoinHandle<Result<BTreeSet<Id>, String>>,
+}
+
+impl Feeder {
+    /// `command` is that of --feed.
+    pub(super) fn start(
+        args: &TestArgs,
+        command: Option<Command>,
+        client: &Client,
+        recorder: Arc<Recorder>,
+        directory: &Directory,
+    ) -> Result<Self, String> {
+        let ((running, stopped), pace) = (oneshot::channel(), Pace::new(&args.workload, recorder));
+        let (source, task) = if let Some(command) = command {
+            let feed = Feed::start(command, directory)
+                .map_err(|error| format!("cannot start --feed: {error}"))?;
+            (None, tokio::spawn(feed.run(pace, stopped, args.timeout())))
+        } else {
+            let source = Source::new(client, &args.workload);
+            (
+                Some(source.clone()),
+                tokio::spawn(source.feed(pace, stopped)),
+            )
+        };
+        Ok(Self {
+            source,
+            running,
+            task,
+        })
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.task.is_finished()
+    }
+
+    /// Waits until every record is acknowledged. Returns the ids that --feed has printed.
+    pub(super) async fn finish(self) -> Result<BTreeSet<Id>, String> {
+        drop(self.running);
+        let result = self
+            .task
+            .await
+            .unwrap_or_else(|error| Err(error.to_string()));
+        result.map_err(|error| format!("cannot write the input: {error}"))
+    }
+
+    /// Kills --feed at once.
+    pub(super) fn abort(self) {
+        self.task.abort();
+    }
+}
+
+fn check_limits(records: usize, bytes: usize) -> Result<(), String> {
+    if records > RECORDS_MAX as usize || bytes > BYTES_MAX {
+        return Err(format!(
+            "it exceeds the limit of {RECORDS_MAX} records or {} MiB; lower --rate",
+            BYTES_MAX >> 20
+        ));
+    }
+    Ok(())
+}

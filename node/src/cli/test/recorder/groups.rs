@@ -1,0 +1,184 @@
+//! Records offset commits and group membership.
+
+use std::sync::Arc;
+
+use seedlog_core::protocol::{ClientRequest, KafkaString, KafkaUuid, messages};
+
+use super::{
+    super::{
+        history::{Commit, CommitKind, Event},
+        incarnation::Member,
+    },
+    Origin, Recorder,
+};
+use crate::faults::OnResponse;
+
+impl Recorder {
+    pub(super) fn on_group(&self, origin: Origin, group: &KafkaString) {
+        let mut state = self.lock();
+        state.history.uses_groups = true;
+        let is_new = state
+            .sender(origin)
+            .is_some_and(|it| it.groups.insert(group.to_string()));
+        state.events += usize::from(is_new);
+    }
+
+    pub(super) fn on_join(
+        self: Arc<Self>,
+        origin: Origin,
+        request: messages::JoinGroupRequestData,
+    ) -> OnResponse {
+        self.on_group(origin, &request.group_id);
+        self.on_event(origin.instance, Event::Rebalance);
+        if let Some(it) = self.lock().sender(origin) {
+            it.is_joining = true;
+        }
+        self.on_response::<messages::JoinGroupRequestData>(origin, move |state, response, _, _| {
+            let Some(it) = state.sender(origin) else {
+                return;
+            };
+            it.is_joining = false;
+            if !response.member_id.is_empty() {
+                it.members.insert(Member {
+                    group: request.group_id.to_string(),
+                    id: response.member_id.to_string(),
+                    is_static: request.group_instance_id.is_some(),
+                });
+            }
+        })
+    }
+
+    pub(super) fn on_heartbeat<R: ClientRequest + 'static>(
+        self: Arc<Self>,
+        origin: Origin,
+        request: &R,
+        group: fn(&R) -> &KafkaString,
+        error: fn(R::Response) -> i16,
+    ) -> OnResponse {
+        self.on_group(origin, group(request));
+        self.on_response::<R>(origin, move |state, response, at, _| {
+            if let Some(it) = state.sender(origin).filter(|_| error(response) == 0) {
+                it.last_poll = Some(at);
+            }
+        })
+    }
+
+    /// An abort takes the transaction's offset commits out of the history.
+    pub(super) fn on_end_txn(&self, origin: Origin, request: &messages::EndTxnRequestData) {
+        let mut state = self.lock();
+        *state
+            .ended_transactions
+            .entry(request.producer_id)
+            .or_default() += 1;
+        let times = state
+            .open_commits
+            .remove(&request.producer_id)
+            .unwrap_or_default();
+        if !request.committed {
+            for consumption in state.history.consumed.values_mut() {
+                consumption.commits.retain(|it| !times.contains(&it.at));
+            }
+            drop(state);
+            self.on_event(origin.instance, Event::Abort);
+        }
+    }
+
+    /// A response lists the partitions in any order.
+    pub(super) fn on_offset_commit(
+        self: Arc<Self>,
+        origin: Origin,
+        request: messages::OffsetCommitRequestData,
+    ) -> OnResponse {
+        self.on_group(origin, &request.group_id);
+        self.on_response::<messages::OffsetCommitRequestData>(
+            origin,
+            move |state, response, at, _| {
+                for topic in &request.topics {
+                    let results = response.topics.iter().filter(|result| {
+                        (&result.name, result.topic_id) == (&topic.name, topic.topic_id)
+                    });
+                    let accepted: Vec<i32> = results
+                        .flat_map(|topic| &topic.partitions)
+                        .filter(|it| it.error_code == 0)
+                        .map(|it| it.partition_index)
+                        .collect();
+                    for commit in topic
+                        .partitions
+                        .iter()
+                        .filter(|commit| accepted.contains(&commit.partition_index))
+                    {
+                        let partition =
+                            state.partition(&topic.name, topic.topic_id, commit.partition_index);
+                        let (instance, offset) = (origin.instance, commit.committed_offset);
+                        state.on_commit(
+                            partition,
+                            &request.group_id,
+                            Commit {
+                                at,
+                                instance,
+                                offset,
+                                kind: CommitKind::Plain,
+                            },
+                        );
+                    }
+                }
+            },
+        )
+    }
+
+    pub(super) fn on_txn_offset_commit(
+        self: Arc<Self>,
+        origin: Origin,
+        request: messages::TxnOffsetCommitRequestData,
+    ) -> OnResponse {
+        self.on_group(origin, &request.group_id);
+        let kind = if request.generation_id < 0 {
+            CommitKind::Unfenced
+        } else {
+            CommitKind::Transactional
+        };
+        self.on_response::<messages::TxnOffsetCommitRequestData>(
+            origin,
+            move |state, response, at, _| {
+                state
+                    .open_commits
+                    .entry(request.producer_id)
+                    .or_default()
+                    .push(at);
+                for topic in &request.topics {
+                    let results = response
+                        .topics
+                        .iter()
+                        .filter(|result| result.name == topic.name);
+                    let accepted: Vec<i32> = results
+                        .flat_map(|topic| &topic.partitions)
+                        .filter(|it| it.error_code == 0)
+                        .map(|it| it.partition_index)
+                        .collect();
+                    for commit in topic
+                        .partitions
+                        .iter()
+                        .filter(|commit| accepted.contains(&commit.partition_index))
+                    {
+                        let partition = state.partition(
+                            &topic.name,
+                            KafkaUuid::default(),
+                            commit.partition_index,
+                        );
+                        let (instance, offset) = (origin.instance, commit.committed_offset);
+                        state.on_commit(
+                            partition,
+                            &request.group_id,
+                            Commit {
+                                at,
+                                instance,
+                                offset,
+                                kind,
+                            },
+                        );
+                    }
+                }
+            },
+        )
+    }
+}
