@@ -9,6 +9,7 @@ mod moves;
 mod quorum;
 mod replication;
 mod sasl;
+mod windows;
 
 use seedlog_sim::{
     nemesis,
@@ -71,6 +72,11 @@ pub const PROFILES: &[Profile] = &[
     cluster(0x59, "cluster-access", access::cluster),
     single(0x5c, "credentials", sasl::credentials),
     cluster(0x5d, "sasl-links", sasl::links),
+    single(0x68, "overlaps", windows::overlaps),
+    single(0x69, "reused-offsets", windows::reused_offsets),
+    cluster(0x6a, "uncommitted-state", windows::uncommitted_state),
+    cluster(0x6b, "missed-epoch", windows::missed_epoch),
+    cluster(0x6c, "rack-readers", windows::rack_readers),
     single(0x60, "dense", |_, stream| dense(Family::Single, stream)),
     cluster(0x61, "dense-cluster", |_, stream| {
         dense(Family::Cluster, stream)

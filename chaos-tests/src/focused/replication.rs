@@ -31,14 +31,14 @@ const fn path(from: Ends, to: Ends, listener: u16) -> Cut {
     }
 }
 
-const fn cut(from: Ends, to: Ends, listener: u16, for_ms: u64) -> Fault {
+pub(super) const fn cut(from: Ends, to: Ends, listener: u16, for_ms: u64) -> Fault {
     Fault::Cut {
         cut: path(from, to, listener),
         for_ms,
     }
 }
 
-fn aimed(at: Aim, fault: Fault) -> Fault {
+pub(super) fn aimed(at: Aim, fault: Fault) -> Fault {
     Fault::Aimed {
         at,
         fault: Box::new(fault),
@@ -49,7 +49,7 @@ const fn crash(down_ms: u64) -> Fault {
     Fault::Crash { node: 0, down_ms }
 }
 
-const fn restart(down_ms: u64) -> Fault {
+pub(super) const fn restart(down_ms: u64) -> Fault {
     Fault::CleanStop { node: 0, down_ms }
 }
 
@@ -61,7 +61,7 @@ pub(super) const fn power_loss(node: usize, down_ms: u64) -> Fault {
     }
 }
 
-const fn slow(listener: u16, by_ms: u64, for_ms: u64) -> Fault {
+pub(super) const fn slow(listener: u16, by_ms: u64, for_ms: u64) -> Fault {
     Fault::Jam {
         path: path(Ends::Nodes, Ends::Nodes, listener),
         jam: Jam {

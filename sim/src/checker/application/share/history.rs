@@ -17,14 +17,14 @@ const SURE_LOCK_MS: u64 = LOCK_MS as u64 * 2 / 3;
 const FETCH_MS: u64 = 20_000;
 
 /// The history of one partition.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct History {
     records: BTreeMap<i64, Record>,
     /// When the fetches without a response were sent. Each may have used up a delivery of any record.
     lost_fetches: Vec<SimTime>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Record {
     /// The highest delivery count seen.
     count: i16,
@@ -37,7 +37,7 @@ struct Record {
     locks: Vec<Lock>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Lock {
     client: usize,
     leader_epoch: Option<Epoch>,
@@ -172,6 +172,18 @@ impl History {
                 ),
             })
         })
+    }
+
+    /// Returns the history without the deliveries of lost records, given the leader epoch of the record that each offset has now.
+    pub(super) fn without_lost(&self, epoch_at: impl Fn(i64) -> Option<Epoch>) -> Self {
+        let mut history = self.clone();
+        history.records.retain(|offset, record| {
+            record
+                .locks
+                .iter()
+                .any(|it| it.leader_epoch.is_none() || it.leader_epoch >= epoch_at(*offset))
+        });
+        history
     }
 
     /// Checks that only offsets with a committed record were delivered.

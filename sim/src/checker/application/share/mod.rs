@@ -16,6 +16,7 @@ use crate::{
     time::SimTime,
     transaction::FinalState,
 };
+use seedlog_core::ids::Epoch;
 
 #[derive(Debug)]
 pub(super) struct ShareGroup {
@@ -143,7 +144,18 @@ impl ShareGroup {
                     .check_complete(committed.iter().copied(), limit)
                     .and_then(|()| history.check_committed(|offset| committed.contains(&offset))),
                 (None, Some((start, end))) => {
-                    history.check_complete(start.max(model.start(place))..end, limit)
+                    let history = history.without_lost(|offset| {
+                        Some(Epoch(model.drained(place).get(&offset)?.leader_epoch))
+                    });
+                    let result = history.check_complete(start.max(model.start(place))..end, limit);
+                    // The records that are in the log must be delivered, even at the offsets of lost ones.
+                    if model.is_strict() && !model.is_lossy(self.plan.state.place) {
+                        context
+                            .verdict("ShareDelivery")
+                            .check(result.map_err(|it| it.within(model.places().partition(place))));
+                        continue;
+                    }
+                    result
                 }
                 (None, None) => Ok(()),
             };
