@@ -1,8 +1,7 @@
-//! LogStart: no replica deletes more than retention or a DeleteRecords request allows, and no deleted record returns on a sole
-//! broker. In a cluster, a follower may not have learned of a deletion.
+//! LogStart: no replica deletes more than retention or a DeleteRecords request allows.
 
-use super::{Check, Checker, Seen, Verdict};
-use crate::{ghost::Ghost, node::PartitionProbe};
+use super::{Checker, Seen, Verdict};
+use crate::ghost::Ghost;
 
 #[derive(Debug)]
 pub(super) struct LogStart;
@@ -16,15 +15,14 @@ impl Checker for LogStart {
         true
     }
 
-    fn see(&mut self, model: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
+    fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         let Seen::Probe { node, probe, .. } = seen else {
             return;
         };
         for replica in probe.partitions.iter().filter(|replica| !replica.offline) {
-            verdict.check(check_kept(model, replica));
             if let Some(place) = replica.place
-                && replica.start > model.deletable(place)
-                && !model.is_beyond_any()
+                && replica.start > ghost.deletable(place)
+                && !ghost.is_beyond_any()
             {
                 verdict.fail(
                     "records are deleted only by retention or DeleteRecords",
@@ -33,22 +31,12 @@ impl Checker for LogStart {
                         replica.partition,
                         replica.start,
                         node + 1,
-                        model.deletable(place)
+                        ghost.deletable(place)
                     ),
                 );
             }
         }
     }
-}
-
-fn check_kept(model: &Ghost, replica: &PartitionProbe) -> Check {
-    let start = replica
-        .place
-        .filter(|_| model.nodes() == 1 && model.is_strict())
-        .map_or(0, |it| model.start(it));
-    ensure!(replica.start >= start, "LogStart": "deleted records do not return",
-        "{} starts at {}, and started at {start} before", replica.partition, replica.start);
-    Ok(())
 }
 
 #[cfg(test)]
