@@ -263,16 +263,15 @@ impl Partition {
         self.settle(log, effects);
     }
 
-    /// Swaps the settings.
-    ///
-    /// A switch to `durable` holds at once for this copy; for the whole ISR it is in force with the next leader epoch, see
-    /// [`Leadership::rule_in_force`].
+    /// Swaps the settings. A switch to `durable` holds at once for this copy; for the whole ISR it is in force with the next leader
+    /// epoch, see [`Leadership::rule_in_force`].
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
         let durable = settings.rule == FlushRule::Durable && self.settings.rule != settings.rule;
-        if let (Role::Leading(leadership), FlushRule::Replicated) = (&mut self.role, settings.rule)
-        {
-            leadership.weaken_rule();
+        match (&mut self.role, settings.rule) {
+            (Role::Leading(leadership), FlushRule::Replicated) => leadership.weaken_rule(),
+            (Role::Following(following), _) => following.tell_again(),
+            _ => {}
         }
         if durable {
             self.unflushed_end = self.log.end();

@@ -13,7 +13,7 @@ use crate::{
     planted::PlantedSet,
     protocol::ErrorCode,
     replication::{
-        Acks, AlterPartitionAsk, EpochEnd, FetchedPartition, FlushRule, FollowerFetch,
+        Acks, AlterPartitionAsk, EpochEnd, FetchAnswer, FetchedPartition, FlushRule, FollowerFetch,
         PartitionAltered, PartitionState, Readiness,
     },
     storage::OpId,
@@ -147,9 +147,28 @@ fn replica_that_a_reassignment_adds_reports_only_fsynced_records_under_any_polic
                     .on_fetched(0, &follower.disk, LEADER, number, response);
             }
         }
-        next_fetch(&mut follower);
+        let in_flight = next_fetch(&mut follower);
         let log = follower.broker.partition().log();
         assert_eq!((log.end(), log.flushed_end()), (1, adding as i64));
+
+        // A new leader epoch and `durable` arrive together, while a record may be unflushed.
+        let mut assigned = follower.broker.partition().assignment().clone();
+        assigned.epoch.0 += 1;
+        follower.broker.step(0, |partitions, context, slot| {
+            partitions.with(context, slot, |partition, log, effects| {
+                partition.assign(log, assigned, effects);
+                partition.set_settings(settings(FlushRule::Durable), effects);
+            });
+        });
+        let response = FetchAnswer {
+            error: ErrorCode::InvalidFetchSessionEpoch,
+            session_id: 0,
+            partitions: Vec::new(),
+        };
+        follower
+            .broker
+            .on_fetched(0, &follower.disk, LEADER, in_flight.number, response);
+        assert_eq!(next_fetch(&mut follower).wanted.len(), 1);
     }
 }
 
