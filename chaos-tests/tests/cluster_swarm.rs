@@ -1,6 +1,6 @@
 //! The random swarm of three and five brokers: each seed draws topics, copies, rules, clients and faults.
 
-use seedlog_chaos_tests::{drill, seeds, swarm::Family, sweep::Sweep};
+use seedlog_chaos_tests::{drill, focused::PROFILES, seeds, swarm::Family, sweep::Sweep};
 
 /// Every promise of every checker, whatever happens to the brokers and between them within the fault budget.
 #[test]
@@ -22,4 +22,13 @@ fn cluster_swarm_holds_every_promise() {
         assert!(sweep.effective(kind) > 0, "no {kind}: {sweep}");
     }
     assert!(sweep.moved() > 0, "leaders change: {sweep}");
+}
+
+#[test]
+fn a_redirect_to_a_follower_has_no_stale_high_watermark() {
+    let profile = PROFILES.iter().find(|it| it.name == "rack-readers");
+    for run in 0..2 {
+        let report = drill::run(Family::Cluster, profile.unwrap().seed(run), None);
+        assert!(report.is_ok(), "{report}");
+    }
 }

@@ -17,6 +17,10 @@ pub(super) fn find(
     listener: &str,
 ) -> Option<NodeId> {
     let leadership = partition.leadership()?;
+    // A redirect has no records, so its high watermark would pass for the end of the partition.
+    if partition.high_watermark() < leadership.epoch_start() {
+        return None;
+    }
     let racks: BTreeMap<NodeId, &str> = services
         .cluster
         .live_brokers(listener)
