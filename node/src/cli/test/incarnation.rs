@@ -14,8 +14,8 @@ pub(super) struct Incarnation {
     pub(super) last_request: Option<(Duration, &'static str)>,
     /// Its last fetch or successful heartbeat: a member without partitions has only the latter.
     pub(super) last_poll: Option<Duration>,
-    /// It waits for the other members of its group.
-    pub(super) is_joining: bool,
+    /// The groups in which it waits for the other members.
+    pub(super) joining: BTreeSet<String>,
     /// When it last sent records or offsets, and how often it has.
     pub(super) last_output: Duration,
     pub(super) outputs: usize,

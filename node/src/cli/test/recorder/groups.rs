@@ -31,13 +31,13 @@ impl Recorder {
         self.on_group(origin, &request.group_id);
         self.on_event(origin.instance, Event::Rebalance);
         if let Some(it) = self.lock().sender(origin) {
-            it.is_joining = true;
+            it.joining.insert(request.group_id.to_string());
         }
         self.on_response::<messages::JoinGroupRequestData>(origin, move |state, response, _, _| {
             let Some(it) = state.sender(origin) else {
                 return;
             };
-            it.is_joining = false;
+            it.joining.remove(request.group_id.as_str());
             if !response.member_id.is_empty() {
                 it.members.insert(Member {
                     group: request.group_id.to_string(),

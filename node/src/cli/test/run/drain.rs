@@ -29,8 +29,13 @@ impl Run<'_> {
         }
         let (mut ends, start) = (self.consumed_ends().await?, self.now());
         for round in 1.. {
-            let deadline = self.now() + timeout;
+            let (mut deadline, mut left) = (self.now() + timeout, i64::MAX);
             while let Some(lag) = self.lag(&ends).await {
+                // A stage that works off a backlog is not stalled.
+                let now_left = self.recorder.read(|history| uncommitted(history, &ends));
+                if now_left < left {
+                    (deadline, left) = (self.now() + timeout, now_left);
+                }
                 if self.now() >= deadline {
                     return Ok(Some(lag));
                 }
@@ -148,4 +153,16 @@ impl Run<'_> {
         }
         readers
     }
+}
+
+fn uncommitted(history: &History, ends: &Ends) -> i64 {
+    let lags = history.consumed.iter().filter_map(|(partition, it)| {
+        let end = *ends.get(&partition.topic)?.get(&partition.index)?;
+        Some(
+            it.groups
+                .values()
+                .map(move |offset| end - (*offset).clamp(0, end)),
+        )
+    });
+    lags.flatten().sum()
 }

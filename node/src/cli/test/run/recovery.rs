@@ -18,6 +18,8 @@ use crate::client;
 
 /// An instance that has sent records or offsets this often is expected to go on.
 const REGULAR_OUTPUTS: usize = 5;
+/// Just above the default session timeout, for which a rebalance may await a member that could not be expired.
+const REBALANCE_TIME: Duration = Duration::from_secs(50);
 /// Responses can still go to an instance that has just died.
 const IN_FLIGHT: Duration = Duration::from_millis(100);
 
@@ -72,13 +74,14 @@ impl Progress<'_> {
                 it.fetches_since(since).next().is_some() || it.fetched_end() >= *end
             })
         };
-        // A restarted instance may also stand by, and a filter may have nothing to write, so these two waits expire.
+        // A restarted instance may also stand by, and a filter may have nothing to write, so these waits expire.
         let is_starting = |number: u16, it: &Incarnation| {
             let has_consumed = history
                 .consumed
                 .values()
                 .any(|it| it.positions.contains_key(&number));
             has_consumed && it.last_poll.is_none() && now < it.since + 2 * SHORT_TIMEOUT
+                || !it.joining.is_empty() && now < since + REBALANCE_TIME
         };
         let writes = history.writes.is_empty()
             || history.acknowledged_since(since).next().is_some()
@@ -194,7 +197,10 @@ impl Run<'_> {
                 now,
                 is_thorough: true,
             };
-            let processes = history.incarnations.iter().filter(|(_, it)| !it.is_joining);
+            let processes = history
+                .incarnations
+                .iter()
+                .filter(|(_, it)| it.joining.is_empty());
             processes
                 .filter_map(|(number, it)| {
                     Some(describe(*number, it, progress.silence(*number, it)?))
