@@ -41,6 +41,8 @@ struct Flushed {
     in_place: Offset,
     /// The truncations that are known to be durable.
     truncations: u64,
+    /// During a truncation, an offset that the new log end is certain to reach.
+    truncation_floor: Option<Offset>,
 }
 
 /// The log's end offsets, its writes in flight and its flush state.
@@ -88,6 +90,7 @@ impl Durability {
             end: hint.log_start,
             written_end: hint.log_start,
             flushed: Flushed {
+                truncation_floor: None,
                 end: hint.log_start,
                 in_place: hint.log_start,
                 truncations: 0,
@@ -156,8 +159,9 @@ impl Durability {
         self.flushing_indexes.clear();
     }
 
-    /// Lowers all offsets to `offset`. [`Self::on_recovered`] follows with the exact end.
-    pub(super) fn truncate(&mut self, offset: Offset) {
+    /// Lowers all offsets to `offset`. [`Self::on_recovered`] follows with the exact end, which is at least `floor`.
+    pub(super) fn truncate(&mut self, offset: Offset, floor: Offset) {
+        self.flushed.truncation_floor = Some(floor);
         assert!(self.writes.is_empty(), "a truncation abandons writes first");
         self.initial_recovery_point = self.initial_recovery_point.min(offset);
         self.end = self.end.min(offset);
@@ -178,6 +182,7 @@ impl Durability {
         assert!(self.writes.is_empty(), "nothing is appended in recovery");
         self.set_readable_end(end);
         (self.flushed.end, self.flushed.in_place) = (end, end);
+        self.flushed.truncation_floor = None;
         self.is_recovered = true;
     }
 
@@ -452,8 +457,8 @@ impl Durability {
     }
 
     pub(super) fn limit_checkpoint(&self, offset: Offset) -> Offset {
-        self.checkpoint_limit
-            .map_or(offset, |limit| offset.min(limit))
+        let limits = [self.checkpoint_limit, self.flushed.truncation_floor];
+        limits.into_iter().flatten().fold(offset, Offset::min)
     }
 
     pub(super) const fn has_checkpoint_limit(&self) -> bool {

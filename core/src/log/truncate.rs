@@ -28,9 +28,10 @@ impl Log {
             return cx.events.push(LogEvent::Truncated { end });
         }
         let oldest_write = w.durability.write_segments().next();
+        let floor = self.end_after_truncation(offset, true);
         self.cancel_work(cx, offset);
         let mut w = self.writer(cx);
-        w.durability.truncate(offset);
+        w.durability.truncate(offset, floor);
         let truncation = Recovery::truncate(&mut w, offset, oldest_write, topic_id, planted);
         self.start_truncation(cx, truncation);
     }

@@ -162,7 +162,7 @@ fn batch_of_the_active_segment_is_verified_after_two_seconds() {
     assert!(host.reads > before);
 }
 
-/// Cluster seed 0x77133.
+/// Cluster seeds 0x77133 and 0x62855. Checkpoints are also written during the truncation.
 #[test]
 fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
     let (disk, hint) = stopped(Integrity::default());
@@ -176,8 +176,8 @@ fn crash_during_a_truncation_inside_a_batch_leaves_a_log_that_opens() {
             host.disk.crash(Keep::All);
             let crashed = OpenHint {
                 clean: false,
-                recovery_point: kept,
-                synced: kept,
+                recovery_point: kept.max(host.log.recovery_point()),
+                synced: kept.max(host.log.synced_mark()),
                 ..hint
             };
             let host = open(host.disk, crashed, Integrity::default());
