@@ -55,6 +55,10 @@ impl FollowerProgress {
         now: Instant,
     ) {
         let end = fetch.fetch_offset;
+        if fetch.broker_epoch >= 0 && self.broker_epoch > Some(fetch.broker_epoch) {
+            // A delayed fetch of an earlier incarnation, which lagging metadata did not fence.
+            return;
+        }
         let is_same = fetch.broker_epoch >= 0 && self.broker_epoch == Some(fetch.broker_epoch);
         if is_same && self.end > Some(end) {
             // What one incarnation holds only grows in a leader epoch: later fetches have overtaken this one. A follower at rest would
@@ -205,6 +209,11 @@ mod tests {
         };
         follower.on_fetch(&restarted, 100, true, at(3));
         assert_eq!(follower.end(), Some(90), "it may have lost what it had");
+        follower.on_fetch(&fetch(100), 100, true, at(4));
+        assert_eq!(
+            (follower.broker_epoch(), follower.end()),
+            (Some(8), Some(90))
+        );
     }
 
     #[test]
