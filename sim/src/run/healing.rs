@@ -77,7 +77,8 @@ pub(super) fn converge(cluster: &mut Cluster) {
 }
 
 pub(super) fn settle_groups(cluster: &mut Cluster) {
-    let deliveries = |it: &Cluster| it.activity().get("share-delivery").copied();
+    let kinds = ["share-delivery", "share-redelivery"];
+    let deliveries = |it: &Cluster| kinds.map(|kind| it.activity().get(kind).copied());
     wait(
         cluster,
         |it| it.jury().have_groups_settled(it.now()),
