@@ -14,12 +14,13 @@ use crate::{
     protocol::{
         ClientRequest, ErrorCode, KafkaString, KafkaUuid, decode_response, encode_request,
         messages::{
-            BrokerFeature, BrokerHeartbeatRequestData, BrokerListener,
-            BrokerRegistrationRequestData, CreatableReplicaAssignment, CreatableTopic,
-            CreateTopicsRequestData, DeleteRecordsPartition, DeleteRecordsRequestData,
-            DeleteRecordsTopic, FetchRequestData, ListOffsetsPartition, ListOffsetsRequestData,
-            ListOffsetsTopic, MetadataRequestData, ProduceRequestData,
+            AlterPartitionReassignmentsRequestData, BrokerFeature, BrokerHeartbeatRequestData,
+            BrokerListener, BrokerRegistrationRequestData, CreatableReplicaAssignment,
+            CreatableTopic, CreateTopicsRequestData, DeleteRecordsPartition,
+            DeleteRecordsRequestData, DeleteRecordsTopic, FetchRequestData, ListOffsetsPartition,
+            ListOffsetsRequestData, ListOffsetsTopic, MetadataRequestData, ProduceRequestData,
             wire::{
+                alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
                 fetch_request::{FetchPartition, FetchTopic, ReplicaState},
                 fetch_response::PartitionData,
             },
@@ -333,5 +334,46 @@ fn offsets_end_at_the_high_watermark_for_consumers_alone() {
     for replica_id in [2, -2] {
         let seen = (offset(replica_id, latest), offset(replica_id, by_time));
         assert_eq!(seen, (1, 0), "replica {replica_id}");
+    }
+}
+
+/// Cluster seed 0x62961.
+#[test]
+fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
+    for (want_fence, suffix) in [(false, "-delete/"), (true, "-stray/")] {
+        let mut pair = Pair::new();
+        pair.begin(CLIENT, 9, 77, &produce_request("orders", -1, &["a"]));
+        pair.fetch(at(1));
+        assert!(pair.take::<ProduceRequestData>(9, 77).is_some());
+        pair.host.wait(1_000);
+
+        // The removal waits for this file.
+        pair.host.disk.full = Some("synced-marks");
+        let partition = ReassignablePartition::default().with_replicas(Some(vec![2]));
+        let topic = ReassignableTopic::default()
+            .with_name(text("orders"))
+            .with_partitions(vec![partition]);
+        let request = AlterPartitionReassignmentsRequestData::default().with_topics(vec![topic]);
+        assert_eq!(pair.host.ask(0, &request).error_code, 0);
+        let heartbeat = BrokerHeartbeatRequestData {
+            broker_id: 2,
+            broker_epoch: pair.epoch,
+            current_metadata_offset: 1_000_000,
+            want_fence,
+            ..BrokerHeartbeatRequestData::default()
+        };
+        pair.host.ask_on(CONTROLLER, 1, &heartbeat).unwrap();
+        pair.host.disk.full = None;
+        (0..3).for_each(|_| pair.host.wait(1_000));
+
+        let paths: Vec<_> = pair
+            .host
+            .disk
+            .files
+            .keys()
+            .filter(|it| it.starts_with("orders-0"))
+            .collect();
+        assert!(paths.iter().all(|it| it.contains(suffix)), "{paths:?}");
+        assert!(!want_fence || !paths.is_empty());
     }
 }

@@ -42,7 +42,7 @@ pub(super) struct Disk {
     writes: usize,
     syncs: usize,
     /// Writes to paths with this prefix find no space.
-    full: Option<&'static str>,
+    pub(super) full: Option<&'static str>,
 }
 
 impl Disk {

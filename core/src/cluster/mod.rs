@@ -328,9 +328,7 @@ impl Cluster {
             if self.ask_controller(now) {
                 continue;
             }
-            self.has_caught_up = self.has_caught_up
-                || self.controller.leading_epoch().is_some()
-                || self.raft.is_caught_up();
+            self.has_caught_up = self.has_caught_up || self.is_metadata_current();
             return self.poll_replica();
         }
     }
@@ -377,6 +375,10 @@ impl Cluster {
     /// Returns this node's id.
     pub(crate) const fn node_id(&self) -> NodeId {
         self.node_id
+    }
+
+    pub(crate) fn is_metadata_current(&self) -> bool {
+        self.controller.leading_epoch().is_some() || self.raft.is_caught_up()
     }
 
     /// Returns the committed metadata.

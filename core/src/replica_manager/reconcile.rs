@@ -237,11 +237,20 @@ impl ReplicaManager {
         let Some(slot) = self.partitions.slot(name.topic.as_str(), partition_id) else {
             return self.add_partition(env, topic_id, partition_id, Provenance::Created);
         };
-        if self.logs.is_removing((topic_id, partition_id)) {
+        let log = (topic_id, partition_id);
+        let elections = elections(env.cluster().image(), log, partition);
+        let is_leaderless = partition.leader == NO_LEADER;
+        if self.logs.is_removing(log) {
+            let removed_in = self.partitions.get(slot).map(|it| it.assignment().epoch);
+            if self.logs.is_deleting(log)
+                && (is_leaderless || removed_in < elections.recovery_epoch)
+            {
+                self.keep_as_stray(env, slot);
+            }
             return;
         }
         let assignment = assignment(partition, self.node_id);
-        let elections = elections(env.cluster().image(), (topic_id, partition_id), partition);
+
         let writes_checksums = env.cluster().image().supports(Capability::Checksums);
         let mut may_be_last = false;
         let leads = self
@@ -264,7 +273,7 @@ impl ReplicaManager {
         if partition.replicas.contains(&self.node_id) {
             return;
         }
-        if may_be_last {
+        if may_be_last || is_leaderless {
             self.keep_as_stray(env, slot);
         } else {
             self.remove_replica(env, slot, "delete");

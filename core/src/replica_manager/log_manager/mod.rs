@@ -272,7 +272,7 @@ impl LogManager {
             self.removals.on_reset(log);
             self.cuts.mark_lowered(log);
         }
-        while let Some(log) = self.removals.pop_due(partitions) {
+        while let Some(log) = self.removals.pop_due(env, partitions) {
             busy |= self.finish_removal(env, partitions, log);
         }
         let ignores_journal = env.io.planted.has(Planted::B172);

@@ -37,14 +37,26 @@ impl Removals {
     }
 
     /// Takes a replica that the journal does not hold: a replay could not complete a directory that was set aside.
-    pub(super) fn pop_due(&mut self, partitions: &mut Partitions) -> Option<(Uuid, i32)> {
-        let mut is_released = |log| {
+    ///
+    /// A deletion also waits for current metadata, which may show that the other replicas have failed since.
+    pub(super) fn pop_due(
+        &mut self,
+        env: &Env<'_>,
+        partitions: &mut Partitions,
+    ) -> Option<(Uuid, i32)> {
+        let mut is_due = |log| {
             !partitions
                 .group_commit()
                 .awaits_release(self.resetting[log].0)
+                && (!self.deletes(*log) || env.cluster().is_metadata_current())
         };
-        let log = *self.reset.iter().find(|log| is_released(*log))?;
+        let log = *self.reset.iter().find(|log| is_due(*log))?;
         self.reset.take(&log)
+    }
+
+    fn deletes(&self, log: (Uuid, i32)) -> bool {
+        let removal = self.resetting.get(&log);
+        removal.is_some_and(|(_, to)| to.relative().ends_with("-delete"))
     }
 }
 
@@ -59,6 +71,10 @@ impl LogManager {
 
     pub(in crate::replica_manager) fn is_removing(&self, log: (Uuid, i32)) -> bool {
         self.removals.contains(log)
+    }
+
+    pub(in crate::replica_manager) fn is_deleting(&self, log: (Uuid, i32)) -> bool {
+        self.removals.deletes(log)
     }
 
     /// Starts to delete a replica that neither leads nor follows.
