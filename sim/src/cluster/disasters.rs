@@ -10,8 +10,9 @@ use super::{
     inject::{Effect, millis},
 };
 use crate::{
-    checker::NodeChange,
+    checker::{Jury, NodeChange},
     disk::Disk,
+    ghost::{LogView, view},
     node::QuorumProbe,
     plan::{Glob, Trigger},
 };
@@ -74,6 +75,9 @@ impl Cluster {
             &self.disasters.snapshots[&node],
         );
         if let Some(directory) = directory {
+            if has_reused_offsets(&self.jury, before, snapshot) {
+                return Effect::None;
+            }
             let Some(done) = disk.restore_directory(snapshot, directory, &mut self.chance) else {
                 return Effect::None;
             };
@@ -181,4 +185,18 @@ impl Cluster {
         }
         !faults.is_empty()
     }
+}
+
+/// Whether a snapshot has other records than the disk at the same offsets of a partition's only replica. No broker can detect
+/// a restore of that directory.
+fn has_reused_offsets(jury: &Jury, now: &LogView, snapshot: &Disk) -> bool {
+    let model = jury.ghost();
+    view(model.places(), snapshot).iter().any(|(place, old)| {
+        let is_replaced = old.last().is_some_and(|last| {
+            now[place]
+                .iter()
+                .any(|it| it.base <= last.last && it.leader_epoch > last.leader_epoch)
+        });
+        is_replaced && model.promise(*place).copies == 1
+    })
 }

@@ -241,6 +241,12 @@ impl Known {
                     is_unclean: false,
                 });
                 self.copies.forget(from);
+                // A leader that has not heard of its removal still shows the lost records as committed.
+                if let Some((leader, next)) = self.copies.leader().zip(epoch)
+                    && !holders.contains(&leader)
+                {
+                    self.copies.begin_anew(next);
+                }
             }
         }
     }
@@ -269,8 +275,9 @@ impl Known {
         let holders: Vec<usize> = holders.map(|(node, _)| *node).collect();
         let ruling = if self.promise.unclean || self.asked > 0 {
             self.asked -= u32::from(!self.promise.unclean && !is_complete);
+            // A power loss can still take what the new leader has not fsynced.
+            let from = copy.map_or(0, |it| it.holds.min(it.safe.by(self.promise.durable)));
             // A replica that has only deleted offsets may have crashed while it moved its empty log there.
-            let from = copy.map_or(0, |copy| copy.holds);
             let from = if from <= self.start { 0 } else { from };
             self.losses.allow(Loss {
                 at,

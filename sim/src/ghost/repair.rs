@@ -74,7 +74,7 @@ impl Ghost {
         known.damaged.insert(node);
         known.unseen.insert(node);
         known.reopened.remove(&node);
-        if known.promise.copies > 1 || stale.is_some() {
+        if known.promise.copies > 1 {
             known.lose(at, node, (from, known.end().max(from + 1)), true);
         }
     }
