@@ -34,12 +34,14 @@ const CLUSTER_JOBS: &[&str] = &[
     "metadata-snapshot",
 ];
 
-/// These read and change no state, so no fault can affect them. The differential suite checks their errors.
-const ALWAYS_REJECTED: [ApiKey; 4] = [
+/// These read and change no state, so no fault can affect them.
+const ALWAYS_REJECTED: [ApiKey; 6] = [
     ApiKey::CreateDelegationToken,
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
     ApiKey::DescribeDelegationToken,
+    ApiKey::StreamsGroupHeartbeat,
+    ApiKey::StreamsGroupDescribe,
 ];
 
 /// Returns the names that must appear in `Tally::events`. A new API is required as soon as the broker serves it.

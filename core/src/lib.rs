@@ -60,3 +60,6 @@ pub mod security;
 mod share;
 pub mod storage;
 pub mod time;
+
+#[doc(hidden)]
+pub use coordinator::{RecordField, decode_internal_record};

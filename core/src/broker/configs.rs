@@ -108,6 +108,16 @@ impl Broker {
             .map_or(&[], |it| &it.overrides)
     }
 
+    /// Returns `max.connections` and `max.connection.creation.rate` of the listener at an index, or of the whole broker.
+    #[must_use]
+    pub fn accept_limits(&self, listener: Option<u16>) -> [usize; 2] {
+        let listener = listener.and_then(|at| self.config.listeners.get(usize::from(at)));
+        let limits = self.connection_limits.as_ref();
+        limits.map_or([usize::MAX; 2], |it| {
+            it.of(listener.map(|it| it.name.as_str()))
+        })
+    }
+
     /// Resolves the broker's settings from the committed metadata.
     pub(super) fn refresh_settings(&mut self) {
         if let Some(cluster) = &mut self.cluster {

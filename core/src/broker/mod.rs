@@ -42,7 +42,7 @@ use std::collections::VecDeque;
 pub use probe::{PROBE_VERSION, PartitionProbe, Probe, QuorumProbe};
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-pub use status::{ReplicaStatus, ShareStatus, Status};
+pub use status::{LimitUsage, ReplicaStatus, ShareStatus, Status};
 
 use self::{coordinating::Coordinators, link_logins::LinkLogins, links::Links, stopping::Stopping};
 pub use crate::boundary::{BrokerConfig, Identity, Input, Listener, Output, Voter};

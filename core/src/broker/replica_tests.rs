@@ -19,8 +19,8 @@ use crate::{
             CreatableTopic, CreateTopicsRequestData, DeleteRecordsPartition,
             DeleteRecordsRequestData, DeleteRecordsTopic, FetchRequestData, ListOffsetsPartition,
             ListOffsetsRequestData, ListOffsetsTopic, MetadataRequestData, ProduceRequestData,
+            alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
             wire::{
-                alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
                 fetch_request::{FetchPartition, FetchTopic, ReplicaState},
                 fetch_response::PartitionData,
             },
@@ -376,4 +376,13 @@ fn removed_replica_is_kept_if_the_others_fail_before_its_deletion() {
         assert!(paths.iter().all(|it| it.contains(suffix)), "{paths:?}");
         assert!(!want_fence || !paths.is_empty());
     }
+}
+
+#[test]
+fn broker_is_in_sync_only_while_it_is_in_every_isr() {
+    let mut pair = Pair::new();
+    assert!(pair.host.broker.is_in_sync());
+    // Its follower takes over, and never lets it catch up.
+    let host = Host::start(std::mem::take(&mut pair.host.disk), 2, &[]);
+    assert!(host.broker.is_ready() && !host.broker.is_in_sync());
 }

@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Broker, Stage};
+use super::{Broker, Stage, coordinating::Coordinators};
 use crate::{
     controller::{
-        image::{BrokerImage, TopicImage},
+        image::{BrokerImage, NO_LEADER, TopicImage},
         internal_partitions_to_grow,
     },
-    coordinator::{GroupSummary, SharePartitionSummary},
+    coordinator::{
+        GROUP_STATE_LIMIT, GroupSummary, SharePartitionSummary, TRANSACTION_STATE_LIMIT,
+        state_limit,
+    },
     ids::{NodeId, Offset, TopicPartition},
     raft::RaftProbe,
     replica_manager::ScrubTotals,
@@ -85,7 +88,34 @@ pub struct ReplicaStatus {
     pub bytes: u64,
 }
 
+/// How much of a limited resource is in use.
+#[derive(Clone, Copy, Debug)]
+pub struct LimitUsage {
+    /// The resource, as a metric label.
+    pub resource: &'static str,
+    /// The setting that limits it.
+    pub setting: &'static str,
+    /// The amount in use.
+    pub used: usize,
+    /// The amount at which the broker rejects or evicts.
+    pub limit: usize,
+}
+
 impl Broker {
+    /// Returns the memory use of the coordinators.
+    #[must_use]
+    pub fn limit_usage(&self) -> Vec<LimitUsage> {
+        limit_usage(self)
+    }
+
+    /// Returns whether the node is ready and in every ISR that it can join, so that another node may be stopped.
+    ///
+    /// Offline replicas, partitions without a leader and replicas that a reassignment is adding do not count.
+    #[must_use]
+    pub fn is_in_sync(&self) -> bool {
+        is_in_sync(self)
+    }
+
     /// Returns whether a broker is running and unfenced, or a controller-only node knows the quorum leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
@@ -111,62 +141,7 @@ impl Broker {
     /// Takes a snapshot; `None` until the log directory has been read.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        let cluster = self.cluster.as_deref()?;
-        let (image, raft) = (cluster.image(), cluster.raft());
-        let ends = raft.counted_ends();
-        let end_of = |id: NodeId| {
-            ends.iter()
-                .find(|(voter, _)| *voter == id)
-                .map(|(_, end)| *end)
-        };
-        let default_min_isr =
-            usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
-        let topics = image.topics().map(|topic| {
-            let own = image
-                .topic_configs(topic.name().as_str())
-                .get("min.insync.replicas");
-            let min_isr = own.and_then(|text| text.trim().parse().ok());
-            (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
-        });
-        let (groups, groups_omitted) = self.coordinators.groups.summaries(GROUP_BYTES_MAX);
-        let partitions = self
-            .replicas
-            .partitions()
-            .iter()
-            .map(|(_, partition)| partition);
-        Some(Status {
-            node_id: self.config.node_id,
-            cluster_id: image.cluster_id().map(str::to_owned),
-            is_ready: self.is_ready(),
-            quorum: RaftProbe {
-                leader: raft.live_leader(),
-                ..raft.probe()
-            },
-            voters: raft
-                .voters()
-                .iter()
-                .map(|voter| (voter.id, end_of(voter.id)))
-                .collect(),
-            brokers: image.brokers().values().cloned().collect(),
-            inter_broker_listener: self
-                .config
-                .is_broker()
-                .then(|| self.config.inter_broker_listener().to_owned()),
-            topics: topics.collect(),
-            replicas: partitions
-                .filter(|partition| partition.state() != PartitionState::Deleted)
-                .map(replica)
-                .collect(),
-            groups,
-            groups_omitted,
-            is_disk_stalled: self.disk.is_stalled(),
-            internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
-            scrub: self.replicas.scrub_totals(),
-            shares: ShareStatus {
-                partitions: self.coordinators.shares.summaries(image, GROUP_BYTES_MAX),
-                totals: self.frontend.shares.totals(),
-            },
-        })
+        snapshot(self)
     }
 }
 
@@ -181,4 +156,115 @@ fn replica(partition: &Partition) -> ReplicaStatus {
         high_watermark: partition.high_watermark(),
         bytes: log.size_bytes(),
     }
+}
+
+fn snapshot(broker: &Broker) -> Option<Status> {
+    let cluster = broker.cluster.as_deref()?;
+    let (image, raft) = (cluster.image(), cluster.raft());
+    let ends = raft.counted_ends();
+    let end_of = |id: NodeId| {
+        ends.iter()
+            .find(|(voter, _)| *voter == id)
+            .map(|(_, end)| *end)
+    };
+    let default_min_isr =
+        usize::try_from(cluster.layers().log_defaults().min_insync_replicas).unwrap_or(1);
+    let topics = image.topics().map(|topic| {
+        let own = image
+            .topic_configs(topic.name().as_str())
+            .get("min.insync.replicas");
+        let min_isr = own.and_then(|text| text.trim().parse().ok());
+        (Arc::clone(topic), min_isr.unwrap_or(default_min_isr))
+    });
+    let (groups, groups_omitted) = broker.coordinators.groups.summaries(GROUP_BYTES_MAX);
+    let partitions = broker
+        .replicas
+        .partitions()
+        .iter()
+        .map(|(_, partition)| partition);
+    Some(Status {
+        node_id: broker.config.node_id,
+        cluster_id: image.cluster_id().map(str::to_owned),
+        is_ready: broker.is_ready(),
+        quorum: RaftProbe {
+            leader: raft.live_leader(),
+            ..raft.probe()
+        },
+        voters: raft
+            .voters()
+            .iter()
+            .map(|voter| (voter.id, end_of(voter.id)))
+            .collect(),
+        brokers: image.brokers().values().cloned().collect(),
+        inter_broker_listener: broker
+            .config
+            .is_broker()
+            .then(|| broker.config.inter_broker_listener().to_owned()),
+        topics: topics.collect(),
+        replicas: partitions
+            .filter(|partition| partition.state() != PartitionState::Deleted)
+            .map(replica)
+            .collect(),
+        groups,
+        groups_omitted,
+        is_disk_stalled: broker.disk.is_stalled(),
+        internal_partitions_to_grow: internal_partitions_to_grow(image, &cluster.layers()),
+        scrub: broker.replicas.scrub_totals(),
+        shares: ShareStatus {
+            partitions: broker.coordinators.shares.summaries(image, GROUP_BYTES_MAX),
+            totals: broker.frontend.shares.totals(),
+        },
+    })
+}
+
+fn is_in_sync(broker: &Broker) -> bool {
+    let Some(cluster) = broker.cluster.as_ref().filter(|_| broker.is_ready()) else {
+        return false;
+    };
+    let (node, local) = (&broker.config.node_id, broker.replicas.partitions());
+    let is_offline = |topic: &TopicImage, index| {
+        let replica = local
+            .slot(topic.name().as_str(), index)
+            .and_then(|slot| local.get(slot));
+        replica.is_some_and(|it| matches!(it.state(), PartitionState::Offline(_)))
+    };
+    cluster.image().topics().all(|topic| {
+        (0..).zip(topic.partitions()).all(|(index, it)| {
+            it.isr.contains(node)
+                || !it.replicas.contains(node)
+                || it.adding_replicas.contains(node)
+                || it.leader == NO_LEADER
+                || is_offline(topic, index)
+        })
+    })
+}
+
+fn limit_usage(broker: &Broker) -> Vec<LimitUsage> {
+    let Some(layers) = broker.cluster.as_ref().map(|it| it.layers()) else {
+        return Vec::new();
+    };
+    let Coordinators {
+        groups,
+        transactions,
+        shares,
+    } = &broker.coordinators;
+    let usage = |resource, setting, used| LimitUsage {
+        resource,
+        setting,
+        used,
+        limit: state_limit(&layers, setting),
+    };
+    vec![
+        usage("group_state_bytes", GROUP_STATE_LIMIT, groups.state_bytes()),
+        usage(
+            "share_state_bytes",
+            GROUP_STATE_LIMIT,
+            shares.shards.state_bytes(),
+        ),
+        usage(
+            "transaction_state_bytes",
+            TRANSACTION_STATE_LIMIT,
+            transactions.shards.state_bytes(),
+        ),
+    ]
 }

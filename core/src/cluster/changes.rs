@@ -2,7 +2,7 @@
 
 use super::{Cluster, ClusterEvent};
 use crate::{
-    config::{ConfigKey, StaticConfig, broker_key},
+    config::{ConfigKey, ConnectionLimits, StaticConfig, broker_key},
     controller::{
         decide::security_configs::SecuredListeners,
         image::{MetadataImage, NO_LEADER, ResourceKind},
@@ -153,6 +153,7 @@ fn config(
         broker,
         is_ignored: record.value.is_some()
             && !SecuredListeners::of(image, fixed, broker).reloads(&name)
+            && !ConnectionLimits::is_scoped(&name)
             && !broker_key(&name).is_some_and(ConfigKey::is_applied_dynamically),
         name,
     })

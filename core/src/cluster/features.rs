@@ -10,7 +10,8 @@ use crate::{
     controller::{
         AnyRequest, Capability, Ticket,
         features::{
-            FEATURES, VoterFeatures, highest_common_levels, initial_level_max, initial_levels,
+            FEATURES, KAFKA_METADATA_VERSION, VoterFeatures, highest_common_levels,
+            initial_level_max, initial_levels,
         },
         image::{MetadataImage, ReplayError},
         records::{BalancingV1, METADATA_VERSION, METADATA_VERSION_MAX, Record},
@@ -152,20 +153,7 @@ impl Cluster {
                 .api_keys
                 .retain(|api| api.api_key != ApiKey::InitProducerId.key());
         }
-        let supported = FEATURES.iter().map(|feature| {
-            SupportedFeatureKey::default()
-                .with_name(feature.name.to_owned().into())
-                .with_min_version(feature.min.cast_signed())
-                .with_max_version(feature.max.cast_signed())
-        });
-        let finalized = self.image().features().iter().map(|(name, level)| {
-            FinalizedFeatureKey::default()
-                .with_name(name.clone().into())
-                .with_min_version_level(level.cast_signed())
-                .with_max_version_level(level.cast_signed())
-        });
-        response.supported_features = supported.collect();
-        response.finalized_features = finalized.collect();
+        list_features(self.image(), response);
         response.finalized_features_epoch = self.controller.committed_end() - 1;
     }
 
@@ -202,4 +190,29 @@ pub(super) fn enable_balancer(records: &mut Vec<Record>) {
     if records.iter().any(enables) {
         records.push(goals);
     }
+}
+
+fn list_features(image: &MetadataImage, response: &mut ApiVersionsResponseData) {
+    let (kafka, release) = KAFKA_METADATA_VERSION;
+    let supported = FEATURES.iter().map(|it| (it.name, it.min, it.max));
+    let supported = supported
+        .chain([(kafka, release, release)])
+        .map(|(name, min, max)| {
+            SupportedFeatureKey::default()
+                .with_name(name.to_owned().into())
+                .with_min_version(min.cast_signed())
+                .with_max_version(max.cast_signed())
+        });
+    let levels = image
+        .features()
+        .iter()
+        .map(|(name, level)| (name.as_str(), *level));
+    let finalized = levels.chain([(kafka, release)]).map(|(name, level)| {
+        FinalizedFeatureKey::default()
+            .with_name(name.to_owned().into())
+            .with_min_version_level(level.cast_signed())
+            .with_max_version_level(level.cast_signed())
+    });
+    response.supported_features = supported.collect();
+    response.finalized_features = finalized.collect();
 }

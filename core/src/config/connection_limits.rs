@@ -1,7 +1,10 @@
 //! The limits on client connections.
 
+use std::collections::BTreeMap;
+
 use super::{ConfigError, Layers};
 
+const PER_LISTENER: [&str; 2] = ["max.connections", "max.connection.creation.rate"];
 const OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,6 +13,8 @@ pub(crate) struct ConnectionLimits {
     pub(crate) per_address: usize,
     /// Host names and addresses with a limit of their own.
     pub(crate) overrides: Vec<(String, usize)>,
+    /// The [`PER_LISTENER`] settings that are set, by their full names.
+    scoped: BTreeMap<String, usize>,
 }
 
 impl ConnectionLimits {
@@ -25,10 +30,27 @@ impl ConnectionLimits {
                 ConfigError::value(OVERRIDES, item, "an entry has the form HOST:COUNT")
             })
         });
+        let settings = [
+            layers.fixed().values(),
+            layers.cluster_default(),
+            layers.per_broker(),
+        ];
+        let mut scoped = BTreeMap::new();
+        for (name, text) in settings
+            .into_iter()
+            .flatten()
+            .filter(|(name, _)| Self::is_scoped(name))
+        {
+            let limit = text.trim().parse().map_err(|_| {
+                ConfigError::value(name, text, "Value must be a number of at least 0")
+            })?;
+            scoped.insert(name.to_ascii_lowercase(), limit);
+        }
         let limits = Self {
             all: count("max.connections"),
             per_address: count("max.connections.per.ip"),
             overrides: overrides.collect::<Result<_, _>>()?,
+            scoped,
         };
         if limits.per_address == 0 && limits.overrides.is_empty() {
             return Err(ConfigError::new(format!(
@@ -36,6 +58,27 @@ impl ConnectionLimits {
             )));
         }
         Ok(limits)
+    }
+
+    /// Whether `name` is one of the limits that a listener can have too, with or without the listener's prefix.
+    pub(crate) fn is_scoped(name: &str) -> bool {
+        let prefixed = name
+            .strip_prefix("listener.name.")
+            .and_then(|it| it.split_once('.'));
+        PER_LISTENER.contains(&prefixed.map_or(name, |(_, base)| base))
+    }
+
+    /// Returns the most connections, and the most new ones per second, of one listener or the whole broker.
+    pub(crate) fn of(&self, listener: Option<&str>) -> [usize; 2] {
+        let prefix = listener.map_or_else(String::new, |it| {
+            format!("listener.name.{}.", it.to_ascii_lowercase())
+        });
+        PER_LISTENER.map(|base| {
+            self.scoped
+                .get(&format!("{prefix}{base}"))
+                .copied()
+                .unwrap_or(usize::MAX)
+        })
     }
 }
 

@@ -326,7 +326,8 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
         });
     }
     if name.starts_with("listener.name.") {
-        return (!SecurityName::is_honoured(name)).then(|| Finding::NoEffect { name: owned() });
+        return (!SecurityName::is_honoured(name) && !ConnectionLimits::is_scoped(name))
+            .then(|| Finding::NoEffect { name: owned() });
     }
     Some(Finding::Unknown {
         name: owned(),

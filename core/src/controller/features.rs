@@ -20,6 +20,9 @@ pub(crate) const TRANSACTION_VERSION: &str = "transaction.version";
 /// Kafka's feature whose level 1 enables share groups (KIP-932).
 pub(crate) const SHARE_VERSION: &str = "share.version";
 
+/// The feature from which tools read the Kafka release, at the level of 4.3. It is only reported, and enables nothing.
+pub(crate) const KAFKA_METADATA_VERSION: (&str, u16) = ("metadata.version", 30);
+
 /// A feature that this release supports.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Feature {

@@ -4,6 +4,7 @@ mod codec;
 mod fan_out;
 mod group;
 mod guard;
+mod inspect;
 mod markers;
 mod partitioning;
 mod runtime;
@@ -12,7 +13,11 @@ mod shard;
 mod share;
 mod txn;
 
-pub use self::{group::GroupSummary, share::SharePartitionSummary};
+pub use self::{
+    group::GroupSummary,
+    inspect::{RecordField, decode_internal_record},
+    share::SharePartitionSummary,
+};
 pub(crate) use self::{
     group::{group_error, txn_commit_error},
     guard::VerificationGuard,
@@ -23,3 +28,13 @@ pub(crate) use self::{
     share::{ShareCoordinator, StateOutcome, share_state_error},
     txn::{PartitionErrors, TransactionCoordinator, Verification, transaction_error},
 };
+
+pub(crate) const GROUP_STATE_LIMIT: &str = "seedlog.group.state.max.bytes";
+pub(crate) const TRANSACTION_STATE_LIMIT: &str = "seedlog.transaction.state.max.bytes";
+
+pub(crate) fn state_limit(layers: &crate::config::Layers<'_>, setting: &str) -> usize {
+    let bytes = layers
+        .broker_number(setting)
+        .expect("the setting has a default");
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}

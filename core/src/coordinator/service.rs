@@ -234,6 +234,11 @@ impl<S: Shard> Coordinator<S> {
         self.runtime.on_completed(completed);
     }
 
+    /// Estimates the memory of the loaded shards.
+    pub(crate) fn state_bytes(&self) -> usize {
+        self.runtime.active_shards().map(Shard::bytes).sum()
+    }
+
     pub(crate) fn has_dirty_shards(&self) -> bool {
         self.runtime.has_dirty_shards()
     }

@@ -96,15 +96,18 @@ impl Session {
             .first_chunk()
             .and_then(|key| ApiKey::from_i16(i16::from_be_bytes(*key)));
         let in_exchange = self.exchange.is_some();
+        let bytes_max = if in_exchange && listener.tokens.is_some() {
+            listener.token_bytes_max
+        } else {
+            UNAUTHENTICATED_FRAME_BYTES_MAX
+        };
         Admission::Reject(match api {
             _ if self.principal.is_some() && !in_exchange && api != Some(ApiKey::SaslHandshake) => {
                 "the SASL session expired without re-authentication (connections.max.reauth.ms)"
                     .to_owned()
             }
-            _ if frame.len() > UNAUTHENTICATED_FRAME_BYTES_MAX => {
-                format!(
-                    "a request before authentication exceeds {UNAUTHENTICATED_FRAME_BYTES_MAX} bytes"
-                )
+            _ if frame.len() > bytes_max => {
+                format!("a request before authentication exceeds {bytes_max} bytes")
             }
             _ if in_exchange && self.has_bare_tokens => return Admission::BareToken,
             Some(ApiKey::SaslAuthenticate) if in_exchange => return Admission::Request,

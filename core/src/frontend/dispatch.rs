@@ -2,9 +2,9 @@
 
 use super::{
     Call, Frontend, RequestContext, Services, acls, admin, alter_configs, alter_log_dirs,
-    authentication, config_resources, delegation_tokens, delete_records, describe,
-    describe_producers, fetch, find_coordinator, leader_epoch, list_offsets, log_dirs, markers,
-    metadata, produce, producer_ids, quorum, share, topic_partitions, verification,
+    authentication, config_resources, delete_records, describe, describe_producers, disabled,
+    fetch, find_coordinator, leader_epoch, list_offsets, log_dirs, markers, metadata, produce,
+    producer_ids, quorum, share, topic_partitions, verification,
 };
 use crate::{
     controller::{
@@ -77,8 +77,10 @@ impl Frontend {
             RequestBody::CreateDelegationToken(_)
             | RequestBody::RenewDelegationToken(_)
             | RequestBody::ExpireDelegationToken(_)
-            | RequestBody::DescribeDelegationToken(_) => {
-                let response = delegation_tokens::respond(&context.principal, call.version, body);
+            | RequestBody::DescribeDelegationToken(_)
+            | RequestBody::StreamsGroupHeartbeat(_)
+            | RequestBody::StreamsGroupDescribe(_) => {
+                let response = disabled::respond(&context.principal, call.version, body);
                 self.answer(services, call, response);
             }
             RequestBody::FindCoordinator(request) => {

@@ -234,6 +234,8 @@ fn named_slots(
         | RequestBody::RenewDelegationToken(_)
         | RequestBody::ExpireDelegationToken(_)
         | RequestBody::DescribeDelegationToken(_)
+        | RequestBody::StreamsGroupHeartbeat(_)
+        | RequestBody::StreamsGroupDescribe(_)
         | RequestBody::AlterUserScramCredentials(_)
         | RequestBody::DescribeAcls(_)
         | RequestBody::CreateAcls(_)

@@ -10,6 +10,7 @@ use super::{
     env::Env,
     epochs::Epochs,
     flush_set::{FlushSet, PendingFlush},
+    flushed::Flushed,
     journaling::PendingCommit,
     memory_index::SyncedIndex,
     producers::Producers,
@@ -31,18 +32,6 @@ struct InFlight {
     previous_end: Offset,
     next: Offset,
     is_done: bool,
-}
-
-#[derive(Debug, Default)]
-struct Flushed {
-    /// Records below it are durable, in their segments or in the journal.
-    end: Offset,
-    /// Records below it are durable in their segments.
-    in_place: Offset,
-    /// The truncations that are known to be durable.
-    truncations: u64,
-    /// During a truncation, an offset that the new log end is certain to reach.
-    truncation_floor: Option<Offset>,
 }
 
 /// The log's end offsets, its writes in flight and its flush state.
@@ -90,10 +79,9 @@ impl Durability {
             end: hint.log_start,
             written_end: hint.log_start,
             flushed: Flushed {
-                truncation_floor: None,
                 end: hint.log_start,
                 in_place: hint.log_start,
-                truncations: 0,
+                ..Flushed::default()
             },
             idle_end: hint.log_start,
             initial_recovery_point: hint.recovery_point,
@@ -161,13 +149,11 @@ impl Durability {
 
     /// Lowers all offsets to `offset`. [`Self::on_recovered`] follows with the exact end, which is at least `floor`.
     pub(super) fn truncate(&mut self, offset: Offset, floor: Offset) {
-        self.flushed.truncation_floor = Some(floor);
         assert!(self.writes.is_empty(), "a truncation abandons writes first");
         self.initial_recovery_point = self.initial_recovery_point.min(offset);
         self.end = self.end.min(offset);
         self.written_end = self.written_end.min(offset);
-        self.flushed.end = self.flushed.end.min(offset);
-        self.flushed.in_place = self.flushed.in_place.min(offset);
+        self.flushed.truncate(offset, floor);
     }
 
     /// Restarts at `offset` a log that began at `old_start`.

@@ -45,6 +45,7 @@ mod epochs;
 mod event;
 mod flush;
 mod flush_set;
+mod flushed;
 mod index_progress;
 mod index_search;
 mod integrity;
@@ -70,7 +71,7 @@ mod write_times;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub(crate) use cleaner::{MapBudget, Removals};
+pub(crate) use cleaner::{PassBudget, Removals};
 pub use config::{LogConfig, OpenHint};
 pub(crate) use epochs::{EPOCH_FILE, recorded_start};
 pub use event::{

@@ -76,6 +76,7 @@ impl Writer {
                 self.out.put(bytes.unwrap_or_default());
             }
             Kind::Int8s => self.scalars(name, 1, reader)?,
+            Kind::Int16s => self.scalars(name, 2, reader)?,
             Kind::Int32s => self.scalars(name, 4, reader)?,
             Kind::Int64s => self.scalars(name, 8, reader)?,
             Kind::Uuids => self.scalars(name, 16, reader)?,

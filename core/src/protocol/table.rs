@@ -419,6 +419,16 @@ table! {
         read_share_group_state_summary_request::ReadShareGroupStateSummaryRequestData =>
         read_share_group_state_summary_response::ReadShareGroupStateSummaryResponseData,
         schema share::READ_STATE_SUMMARY, gate share_state_summary;
+    /// Always fails: streams groups are disabled.
+    StreamsGroupHeartbeat = 88 [0..=0, flexible from 0, Broker]
+        streams_group_heartbeat_request::StreamsGroupHeartbeatRequestData =>
+        streams_group_heartbeat_response::StreamsGroupHeartbeatResponseData,
+        schema streams::HEARTBEAT;
+    /// Always fails: streams groups are disabled.
+    StreamsGroupDescribe = 89 [0..=0, flexible from 0, Broker]
+        streams_group_describe_request::StreamsGroupDescribeRequestData =>
+        streams_group_describe_response::StreamsGroupDescribeResponseData,
+        schema share::DESCRIBE;
     /// Reads the start offsets and lag of share groups.
     DescribeShareGroupOffsets = 90 [0..=1, flexible from 0, Broker]
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestData =>

@@ -11,6 +11,8 @@ use crate::logdir::{
     files::{self, MetaProperties},
 };
 
+const WITHOUT_MAJORITY: &str = "Unless a majority of the voters still has its own disk, no quorum forms. To restore a whole cluster, \
+    extract the backups again and run `seedlog recover --force-quorum --survivors` instead of --restored.";
 const ONLY_REPLICAS: &str = "These partitions have no other replica, and lose every record that was written after the backup:";
 
 impl StoppedNode {
@@ -56,8 +58,10 @@ impl StoppedNode {
         plan.list(ONLY_REPLICAS, &only_replicas);
         if !plan.loses_data {
             plan.report.push(
-                "Every partition in the backup has another replica, so nothing is lost.".to_owned(),
-            );
+                "Every partition in the backup has another replica. Records after the backup survive only on replicas that were not restored.".to_owned());
+        }
+        if self.log.voters.get(node).is_some() {
+            plan.report.push(WITHOUT_MAJORITY.to_owned());
         }
         Ok(plan)
     }

@@ -56,6 +56,12 @@ pub struct Login {
 }
 
 impl Login {
+    /// Returns the user name, which is empty for OAUTHBEARER.
+    #[must_use]
+    pub fn user(&self) -> &str {
+        &self.user
+    }
+
     /// Makes a login for `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`.
     ///
     /// # Errors

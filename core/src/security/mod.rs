@@ -35,7 +35,7 @@ pub(crate) use self::{
     settings::{ListenerSecurity, SecuritySettings},
 };
 
-/// The largest frame that a peer may send before it has authenticated. A bearer token needs a few thousand bytes.
+/// The largest frame that a peer may send before it has authenticated, except for a bearer token.
 pub const UNAUTHENTICATED_FRAME_BYTES_MAX: usize = 16 * 1024;
 
 /// Runs every SASL parser on `bytes`, for fuzzing. Returns how many accepted them.

@@ -13,7 +13,7 @@ use super::{
     scram::nonce,
     unsupported,
 };
-use crate::{boundary::BrokerConfig, config::OverrideMap};
+use crate::{boundary::BrokerConfig, config::OverrideMap, protocol::FrameLimits};
 
 /// Kafka's default mechanism, which is not supported.
 const DEFAULT_MECHANISM: &str = "GSSAPI";
@@ -25,6 +25,8 @@ pub(crate) struct ListenerSecurity {
     pub(crate) mechanisms: BTreeMap<Mechanism, u64>,
     pub(crate) failure_delay_ms: u64,
     pub(crate) tokens: Option<TokenPolicy>,
+    /// `sasl.server.max.receive.size`.
+    pub(crate) token_bytes_max: usize,
     /// The SHA-256 of each PLAIN user's password.
     pub(super) plain_digests: Secret<BTreeMap<String, Vec<u8>>>,
     /// Stored credentials are readable only once the quorum has a leader, so a controller also accepts its own SCRAM login.
@@ -171,6 +173,9 @@ impl ListenerSecurity {
         let setting = |name: &str| listener_setting(properties, listener, name);
         // The values are checked numbers; a negative one means none.
         let millis = |text: &str| text.trim().parse().unwrap_or(0);
+        security.token_bytes_max = setting("sasl.server.max.receive.size")
+            .and_then(|it| it.trim().parse().ok())
+            .unwrap_or_else(|| FrameLimits::default().unauthenticated_max);
         security.failure_delay_ms =
             setting("connection.failed.authentication.delay.ms").map_or(100, millis);
         for name in setting("sasl.enabled.mechanisms")

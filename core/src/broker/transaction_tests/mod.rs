@@ -213,3 +213,23 @@ fn broker() -> Host {
 fn start(disk: Disk) -> Host {
     Host::start(disk, 2, &PROPERTIES)
 }
+
+#[test]
+fn oldest_idle_ids_make_room_for_new_ones() {
+    let limit = [("seedlog.transaction.state.max.bytes", "1048576")];
+    let mut host = Host::start(Disk::default(), 1, &[&PROPERTIES[..], &limit].concat());
+    host.create("orders");
+    host.find(1, "a");
+    host.init("idle");
+    let open = host.init("open");
+    host.add(open).unwrap();
+    for checkpoint in 0..300 {
+        host.wait(1);
+        host.init(format!("{checkpoint:010000}").leak());
+    }
+    assert_eq!(host.state("idle"), Err(ErrorCode::TransactionalIdNotFound));
+    assert_eq!(host.state("open").unwrap(), "Ongoing");
+    assert_eq!(host.state(&format!("{:010000}", 250)).unwrap(), "Empty");
+    let usage = &host.broker.limit_usage()[2];
+    assert!(usage.used.abs_diff(usage.limit) < 30_000, "{usage:?}");
+}

@@ -86,6 +86,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("producer.id.expiration.ms", Int, Some("86400000"), AtLeast(1), ClusterWide, "How long a partition remembers an idempotent producer after its last append."),
     known("producer.purgatory.purge.interval.requests", Int, Some("1000"), Any, ReadOnly),
     key("seedlog.group.state.max.bytes", Long, Some("268435456"), AtLeast(1_048_576), ReadOnly, "Estimated memory for the groups and offsets that a broker coordinates.").internal(),
+    key("seedlog.transaction.state.max.bytes", Long, Some("268435456"), AtLeast(1_048_576), ReadOnly, "Estimated memory for a broker's transactional ids, beyond which the oldest idle ones expire early.").internal(),
     known("share.coordinator.append.linger.ms", Int, Some("-1"), AtLeast(-1), ReadOnly),
     known("share.coordinator.cached.buffer.max.bytes", Int, Some("1048588"), AtLeast(524_288), ClusterWide),
     known("share.coordinator.cold.partition.snapshot.interval.ms", Int, Some("300000"), AtLeast(1), ReadOnly).internal(),

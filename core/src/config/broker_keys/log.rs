@@ -30,7 +30,7 @@ pub(super) const KEYS: &[ConfigKey] = &[
     key("log.cleaner.enable", Boolean, Some("true"), Any, ReadOnly, "Whether logs are compacted."),
     key("log.cleaner.io.buffer.load.factor", Double, Some("0.9"), Any, ClusterWide, "How full the dedupe buffer may get; at most 0.95 is used."),
     known("log.cleaner.io.buffer.size", Int, Some("524288"), AtLeast(0), ClusterWide),
-    known("log.cleaner.io.max.bytes.per.second", Double, Some("1.7976931348623157E308"), Any, ClusterWide),
+    key("log.cleaner.io.max.bytes.per.second", Double, Some("1.7976931348623157E308"), Any, ClusterWide, "The most bytes that compaction reads and writes per second. Values below 256 KiB may be exceeded."),
     key("log.cleaner.max.compaction.lag.ms", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide, "The default of the topic config max.compaction.lag.ms."),
     key("log.cleaner.min.cleanable.ratio", Double, Some("0.5"), Ratio { min: "0", max: "1" }, ClusterWide, "The default of the topic config min.cleanable.dirty.ratio."),
     key("log.cleaner.min.compaction.lag.ms", Long, Some("0"), AtLeast(0), ClusterWide, "The default of the topic config min.compaction.lag.ms."),

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 use super::Decision;
 use crate::{
     controller::{
-        features::{FEATURES, VoterFeatures, supported_levels},
+        features::{FEATURES, KAFKA_METADATA_VERSION, VoterFeatures, supported_levels},
         image::MetadataImage,
         messages::wire_string,
         records::{FeatureLevelV1, METADATA_VERSION},
@@ -97,6 +97,9 @@ impl Proposal<'_> {
         };
         let level = u16::try_from(update.max_version_level)
             .map_err(|_| "A feature version cannot be less than 0.")?;
+        if (name, level) == KAFKA_METADATA_VERSION {
+            return Ok(());
+        }
         let feature = FEATURES.iter().find(|feature| feature.name == name);
         let local = feature.map_or(0..=0, |feature| feature.min..=feature.max);
         check_node("Local controller", self.node_id, &local, level)?;

@@ -18,7 +18,7 @@ mod identity;
 mod loader;
 mod membership;
 mod offsets;
-mod records;
+pub(super) mod records;
 mod responses;
 mod settings;
 mod share;

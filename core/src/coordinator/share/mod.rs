@@ -17,6 +17,7 @@ mod wire;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+pub(super) use self::records::inspect;
 pub(crate) use self::wire::{Outcome as StateOutcome, error_response as share_state_error};
 use self::{calls::StateCalls, shard::StateShard};
 use super::{

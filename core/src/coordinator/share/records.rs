@@ -8,6 +8,7 @@ use super::epochs::EpochTail;
 use crate::{
     coordinator::{
         codec::{Decoded, Reader, Writer},
+        inspect::Fields,
         shard::CorruptRecord,
     },
     ids::{Epoch, Uuid},
@@ -122,4 +123,22 @@ impl Snapshot {
             progress,
         })
     }
+}
+
+pub(in crate::coordinator) fn inspect(key: &[u8], value: Option<&[u8]>) -> Option<Fields> {
+    let ShareKey { group, partition } = decode_key(key).ok()?;
+    let fields = Fields::default()
+        .text("group", &group)
+        .text("topic_id", &partition.0.to_string())
+        .number("partition", partition.1);
+    let Some(value) = value else {
+        return Some(fields);
+    };
+    let snapshot = Snapshot::decode(value).ok()?;
+    Some(
+        fields
+            .number("state_epoch", snapshot.state_epoch)
+            .number("start_offset", snapshot.progress.start())
+            .debug("state", &snapshot.progress),
+    )
 }

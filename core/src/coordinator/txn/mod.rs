@@ -21,6 +21,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub(crate) use self::calls::PartitionErrors;
+pub(super) use self::records::inspect;
 pub(crate) use self::requests::error_response as transaction_error;
 use self::{
     calls::{Calls, Item, Outcome},
@@ -118,9 +119,11 @@ impl TransactionCoordinator {
         let (call, mut response) = self.shards.poll_response()?;
         if let ResponseBody::ListTransactions(list) = &mut response
             && let Some(pattern) = self.patterns.remove(&call.token.connection)
+            && let Err(error) = pattern.retain(&mut list.transaction_states, |it| {
+                it.transactional_id.as_str()
+            })
         {
-            list.transaction_states
-                .retain(|state| pattern.matches(state.transactional_id.as_str()));
+            list.error_code = error.code();
         }
         Some((call, response))
     }

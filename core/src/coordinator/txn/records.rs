@@ -10,6 +10,7 @@ use crate::{
     batch::NO_PRODUCER_ID,
     coordinator::{
         codec::{Decoded, Reader, Writer},
+        inspect::Fields,
         shard::CorruptRecord,
     },
     ids::{TopicName, TopicPartition},
@@ -96,4 +97,20 @@ pub(super) fn decode_value(value: &[u8]) -> Decoded<Transaction> {
         Ok(())
     })?;
     Ok(txn)
+}
+
+pub(in crate::coordinator) fn inspect(key: &[u8], value: Option<&[u8]>) -> Option<Fields> {
+    let fields = Fields::default().text("transactional_id", decode_key(key).ok()??);
+    let Some(value) = value else {
+        return Some(fields);
+    };
+    let txn = decode_value(value).ok()?;
+    let partitions: Vec<String> = txn.partitions.iter().map(ToString::to_string).collect();
+    Some(
+        fields
+            .text("state", txn.state.name())
+            .number("producer_id", txn.producer_id)
+            .number("producer_epoch", txn.epoch)
+            .text("partitions", &partitions.join(",")),
+    )
 }

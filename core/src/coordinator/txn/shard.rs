@@ -6,15 +6,17 @@ use std::{
 };
 
 use super::{
-    ADD_PARTITIONS_BATCHED_SINCE, admin, records, requests,
+    ADD_PARTITIONS_BATCHED_SINCE, TRANSACTIONS_TOPIC, admin, records, requests,
     state::{Blocked, State, Transaction},
 };
 use crate::{
     config::Layers,
     controller::{Capability, image::Change},
     coordinator::{
+        TRANSACTION_STATE_LIMIT,
         fan_out::{self, Route},
         shard::{Caller, CorruptRecord, ReplyToken, Shard, ShardContext, ShardRecord},
+        state_limit,
     },
     event::Event,
     ids::TopicPartition,
@@ -42,16 +44,16 @@ const WAIT_MS: u64 = 1_000;
 /// The same for a broker's request, which holds up the others on its connection.
 const BROKER_WAIT_MS: u64 = 200;
 const WAITING_PER_ID_MAX: usize = 64;
+/// Kafka's default `max.block.ms`.
+const RETRY_WINDOW_MS: i64 = 60_000;
 const TIMERS_PER_STEP: usize = 256;
-/// The estimated memory above which a broker accepts no new id or partition.
-const STATE_BYTES_MAX: usize = 512 << 20;
+
 /// Room for the tagged fields that a record gains when its transaction ends.
 const TAGS_BYTES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// The transaction times out, or the idle id expires.
-    State,
+    Timeout,
     Wait(ReplyToken),
 }
 
@@ -75,6 +77,10 @@ pub(crate) struct TransactionShard {
     bytes: usize,
     waiting: BTreeMap<Id, VecDeque<Waiting>>,
     timers: BTreeSet<(Instant, Id, Timer)>,
+    /// The ids without a transaction, by their expiry.
+    idle: BTreeSet<(Instant, Id)>,
+    /// For all shards of this broker.
+    max_bytes: usize,
     unused_ids: Vec<i64>,
     expiration_ms: i64,
     planted: PlantedSet,
@@ -131,6 +137,9 @@ impl TransactionShard {
         );
         let has_grown = *before == unknown || txn.partitions.len() > before.partitions.len();
         if txn != *before {
+            if *before == unknown {
+                self.evict(context, effects);
+            }
             if has_grown && let Err(message) = self.check_room(context, id, &txn) {
                 effects.events.push(Event::TransactionRejected {
                     transactional_id: id.to_string(),
@@ -173,6 +182,37 @@ impl TransactionShard {
         ));
     }
 
+    /// Expires the oldest idle ids while the broker is over its limit. A small shard is not the cause, and its ids may be in use.
+    fn evict(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
+        let shards = context
+            .image
+            .topic(TRANSACTIONS_TOPIC)
+            .map_or(1, |it| it.partitions().len().max(1));
+        let allowed = self
+            .max_bytes
+            .saturating_sub(context.other_shards_bytes)
+            .max(self.max_bytes / 2 / shards);
+        for _ in 0..TIMERS_PER_STEP {
+            // The retry of a recent commit must still learn that it succeeded.
+            let may_retry = |txn: &Transaction| {
+                txn.state == State::CompleteCommit
+                    && context.now.wall.as_millis().saturating_sub(txn.updated_ms) < RETRY_WINDOW_MS
+            };
+            let mut oldest = self
+                .idle
+                .iter()
+                .take_while(|_| self.bytes > allowed)
+                .take(TIMERS_PER_STEP);
+            let Some((_, id)) = oldest
+                .find(|(_, id)| !may_retry(&self.entries[id].txn))
+                .cloned()
+            else {
+                return;
+            };
+            self.on_state_timer(context, &id, effects);
+        }
+    }
+
     fn check_room(
         &self,
         context: &ShardContext<'_>,
@@ -190,13 +230,13 @@ impl TransactionShard {
         }
         // New ids stop first, which leaves room for the transactions of existing ones.
         let limit = if self.entries.contains_key(id) {
-            STATE_BYTES_MAX
+            self.max_bytes.saturating_mul(2)
         } else {
-            STATE_BYTES_MAX / 2
+            (self.max_bytes / 4).saturating_mul(7)
         };
         if self.bytes + context.other_shards_bytes > limit {
             return Err(format!(
-                "this broker's transaction state has reached its limit of {} MiB; lower transactional.id.expiration.ms",
+                "this broker's transaction state has reached its limit of {} MiB; raise {TRANSACTION_STATE_LIMIT}",
                 limit >> 20
             ));
         }
@@ -261,8 +301,12 @@ impl TransactionShard {
                 None
             }
         };
-        self.timers
-            .extend(timer.map(|at| (at, id.clone(), Timer::State)));
+        if txn.state == State::Ongoing {
+            self.timers
+                .extend(timer.map(|at| (at, id.clone(), Timer::Timeout)));
+        } else {
+            self.idle.extend(timer.map(|at| (at, id.clone())));
+        }
         self.bytes += estimated_bytes(id, &txn);
         self.entries.insert(id.clone(), Entry { txn, timer });
     }
@@ -271,7 +315,8 @@ impl TransactionShard {
         let entry = self.entries.remove(id)?;
         self.bytes -= estimated_bytes(id, &entry.txn);
         if let Some(at) = entry.timer {
-            self.timers.remove(&(at, id.clone(), Timer::State));
+            self.timers.remove(&(at, id.clone(), Timer::Timeout));
+            self.idle.remove(&(at, id.clone()));
         }
         Some(entry)
     }
@@ -322,6 +367,8 @@ impl Shard for TransactionShard {
             bytes: 0,
             waiting: BTreeMap::new(),
             timers: BTreeSet::new(),
+            idle: BTreeSet::new(),
+            max_bytes: state_limit(&layers, TRANSACTION_STATE_LIMIT),
             unused_ids: Vec::new(),
             expiration_ms: layers
                 .broker_number("transactional.id.expiration.ms")
@@ -390,7 +437,13 @@ impl Shard for TransactionShard {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.timers.first().map(|(at, ..)| *at)
+        let expiry = self.idle.first().map(|(at, _)| *at);
+        self.timers
+            .first()
+            .map(|(at, ..)| *at)
+            .into_iter()
+            .chain(expiry)
+            .min()
     }
 
     fn on_timeout(&mut self, context: &ShardContext<'_>, effects: &mut Effects) {
@@ -401,9 +454,17 @@ impl Shard for TransactionShard {
                 .filter(|(at, ..)| *at <= context.now.instant)
                 .cloned()
             {
-                Some((_, id, Timer::State)) => self.on_state_timer(context, &id, effects),
+                Some((_, id, Timer::Timeout)) => self.on_state_timer(context, &id, effects),
                 Some((_, id, Timer::Wait(_))) => self.resume(context, &id, effects),
-                None => break,
+                None => match self
+                    .idle
+                    .first()
+                    .filter(|(at, _)| *at <= context.now.instant)
+                    .cloned()
+                {
+                    Some((_, id)) => self.on_state_timer(context, &id, effects),
+                    None => break,
+                },
             }
         }
     }

@@ -194,10 +194,14 @@ impl Transaction {
             || self.is_rotated_from(producer);
         if is_retry
             && self.is_v2
-            && self.epoch <= EPOCH_MAX
             && matches!(self.state, State::CompleteCommit | State::CompleteAbort)
         {
-            return Ok(self.check_outcome(is_commit)?);
+            self.check_outcome(is_commit)?;
+            if self.epoch > EPOCH_MAX {
+                // The coordinator's own abort has used the last epoch.
+                self.rotate(unused_ids.pop().ok_or(Blocked::ProducerId)?);
+            }
+            return Ok(());
         }
         self.check(producer)?;
         if self.state != State::Ongoing && is_commit {

@@ -75,8 +75,16 @@ fn timeout_at_the_last_epoch_never_hands_out_the_markers_epoch() {
     let mut txn = ongoing(LAST);
     txn.fence(true, true);
     txn.complete();
-    assert_eq!(txn.end_v2((7, LAST), false, 0, &mut vec![]), FENCED);
+    let mut aborted = txn.clone();
+    assert_eq!(
+        aborted.end_v2((7, LAST), true, 0, &mut vec![8]),
+        Err(ErrorCode::InvalidTxnState.into())
+    );
     for mut unused_ids in [vec![8], vec![]] {
+        aborted
+            .end_v2((7, LAST), false, 0, &mut unused_ids.clone())
+            .unwrap();
+        assert_eq!(aborted.producer(), (8, 0));
         txn.init(Some((7, LAST)), 1, true, &mut unused_ids).unwrap();
         assert_eq!(txn.producer(), (8, 0));
     }

@@ -291,6 +291,8 @@ pub(super) fn rejection(body: Body, version: i16, error: ErrorCode) -> ResponseB
         | Body::RenewDelegationToken(_)
         | Body::ExpireDelegationToken(_)
         | Body::DescribeDelegationToken(_)
+        | Body::StreamsGroupHeartbeat(_)
+        | Body::StreamsGroupDescribe(_)
         | Body::Metadata(_)
         | Body::Fetch(_)
         | Body::DescribeTopicPartitions(_)

@@ -51,7 +51,9 @@ impl Check<'_> {
             Body::CreateDelegationToken(_)
             | Body::RenewDelegationToken(_)
             | Body::ExpireDelegationToken(_)
-            | Body::DescribeDelegationToken(_) => Ok(()),
+            | Body::DescribeDelegationToken(_)
+            | Body::StreamsGroupHeartbeat(_)
+            | Body::StreamsGroupDescribe(_) => Ok(()),
             Body::DescribeCluster(_) if is_controller => self.cluster(Alter),
             // Their responses are filtered.
             Body::DescribeCluster(_) | Body::ListGroups(_) | Body::ListTransactions(_) => Ok(()),

@@ -23,7 +23,7 @@ use self::{
     offset_map::OffsetMap,
     pass::{Pass, Status},
 };
-pub(crate) use self::{offset_map::MapBudget, removals::Removals};
+pub(crate) use self::{offset_map::PassBudget, removals::Removals};
 use super::{Log, LogContext, env::Pending, read::Next, segment::Segment, side_files::Failure};
 use crate::{
     batch::NO_LEADER_EPOCH,
@@ -112,7 +112,7 @@ impl Log {
         cx: &mut LogContext<'_>,
         config: &config::LogConfig,
         high_watermark: Offset,
-        budget: MapBudget,
+        budget: PassBudget,
         secret: impl FnOnce() -> [u8; 16],
     ) {
         if !self.config().compact || !self.is_appendable() || !self.cleaner().is_idle() {
@@ -139,7 +139,12 @@ impl Log {
             let keys_max = usize::try_from(dirty.end - dirty.start).unwrap_or(usize::MAX);
             let map = OffsetMap::new(budget, keys_max, &secret());
             let filter = Filter::new(map, dirty, config.delete_retention_ms);
-            self.cleaner_mut().pass = Some(Box::new(Pass::new(self, filter, first)));
+            self.cleaner_mut().pass = Some(Box::new(Pass::new(
+                self,
+                filter,
+                first,
+                budget.io_bytes_per_second,
+            )));
             self.poll_cleaner(cx);
         }
     }

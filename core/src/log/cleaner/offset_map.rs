@@ -9,12 +9,13 @@ use crate::ids::Offset;
 /// A key's 128-bit digest, then its offset plus one. A free slot is all zeros, so the allocator need not touch the pages.
 type Slot = [u64; 3];
 
-/// The memory budget of one pass's [`OffsetMap`].
+/// The limits of one pass: the memory of its [`OffsetMap`], and its I/O.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MapBudget {
+pub(crate) struct PassBudget {
     pub(crate) bytes: usize,
     /// The maximum load factor, in parts per million.
     pub(crate) load_ppm: u32,
+    pub(crate) io_bytes_per_second: u64,
 }
 
 /// Open addressing with linear probing. The hash is keyed, so a producer cannot craft a key that displaces another.
@@ -25,7 +26,7 @@ pub(super) struct OffsetMap {
 }
 
 impl OffsetMap {
-    pub(super) fn new(budget: MapBudget, keys_max: usize, secret: &[u8; 16]) -> Self {
+    pub(super) fn new(budget: PassBudget, keys_max: usize, secret: &[u8; 16]) -> Self {
         let slots = (budget.bytes / size_of::<Slot>()).max(2);
         let load_ppm = budget.load_ppm.min(950_000) as usize;
         let capacity = (slots.saturating_mul(load_ppm) / 1_000_000)

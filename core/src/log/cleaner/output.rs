@@ -126,6 +126,10 @@ impl Output {
         self.buffer.extend_from_slice(batch);
     }
 
+    pub(super) const fn buffered(&self) -> usize {
+        self.buffer.len()
+    }
+
     /// Writes the buffered batches.
     pub(super) fn drain(&mut self) -> Steps {
         let (at, bytes) = (self.written, std::mem::take(&mut self.buffer));

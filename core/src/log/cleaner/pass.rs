@@ -33,6 +33,8 @@ use crate::{
 /// the limit is in bytes.
 const CHUNK_BYTES: u32 = 128 << 10;
 const PAUSE_MS: u64 = 1;
+/// A cancellation waits for the end of a pause.
+const PAUSE_MS_MAX: u64 = 1_000;
 
 #[derive(Debug)]
 enum Stage {
@@ -67,14 +69,21 @@ pub(super) struct Pass {
     steps: Steps,
     in_flight: BTreeMap<OpId, FileOp>,
     paused_until: Option<Instant>,
+    io_bytes_per_second: u64,
     is_cancelled: bool,
     bytes_before: u64,
     bytes_after: u64,
 }
 
 impl Pass {
-    pub(super) fn new(log: &Log, filter: Filter, first_dirty_segment: usize) -> Self {
+    pub(super) fn new(
+        log: &Log,
+        filter: Filter,
+        first_dirty_segment: usize,
+        io_bytes_per_second: u64,
+    ) -> Self {
         Self {
+            io_bytes_per_second,
             filter,
             stage: Stage::Map,
             group: 0..0,
@@ -363,10 +372,17 @@ impl Pass {
             WalkEnd::Short => return Err(self.failure(log, Failure::Missing)),
             _ => return Err(self.failure(log, Failure::Corrupt)),
         };
+        self.end_chunk(cx.now.instant, chunk.len());
+        Ok(())
+    }
+
+    /// Writes what the chunk has added to the output, and pauses for as long as the rate limit requires.
+    fn end_chunk(&mut self, now: Instant, mut bytes: usize) {
         if let Stage::Copy(output) = &mut self.stage {
+            bytes += output.buffered();
             self.steps = output.drain();
         }
-        self.paused_until = Some(cx.now.instant.plus_millis(PAUSE_MS));
-        Ok(())
+        let pause_ms = (bytes as u64 * 1_000).div_ceil(self.io_bytes_per_second.max(1));
+        self.paused_until = Some(now.plus_millis(pause_ms.clamp(PAUSE_MS, PAUSE_MS_MAX)));
     }
 }

@@ -16,7 +16,7 @@ use crate::{
     config,
     event::StartReason,
     ids::{Epoch, Offset},
-    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, MapBudget, OpenHint, Removals},
+    log::{AppendBatch, LogConfig, LogEvent, LookupTarget, OpenHint, PassBudget, Removals},
     storage::{FaultKind, FileId, FileOp},
     time::Timestamp,
 };
@@ -132,9 +132,10 @@ fn short_max_lag() -> config::LogConfig {
 }
 
 fn start(host: &mut Host, config: &config::LogConfig, high_watermark: Offset, map_bytes: usize) {
-    let budget = MapBudget {
+    let budget = PassBudget {
         bytes: map_bytes,
         load_ppm: 900_000,
+        io_bytes_per_second: u64::MAX,
     };
     host.with(|log, cx| log.compact(cx, config, high_watermark, budget, || [3; 16]));
 }

@@ -10,4 +10,5 @@ pub(super) mod producers;
 pub(super) mod quorum;
 pub(super) mod security;
 pub(super) mod share;
+pub(super) mod streams;
 pub(super) mod transactions;

@@ -86,6 +86,7 @@ impl Generator<'_> {
                 this.buffer.put_slice(&this.dice.uuid().to_bytes());
             }),
             Kind::Int8s => self.array(nullable, |this| this.buffer.put_i8(this.dice.i8())),
+            Kind::Int16s => self.array(nullable, |this| this.buffer.put_i16(this.dice.i8().into())),
             Kind::Int32s => self.array(nullable, |this| this.buffer.put_i32(this.dice.i32())),
             Kind::Int64s => {
                 self.array(nullable, |this| this.buffer.put_i64(this.dice.i32().into()))

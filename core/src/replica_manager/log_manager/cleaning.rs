@@ -9,7 +9,7 @@ use crate::{
     config::millionths,
     controller::features::Capability,
     ids::Offset,
-    log::MapBudget,
+    log::PassBudget,
     replica_manager::Env,
     replication::{Partitions, SlotId},
     time::Instant,
@@ -102,7 +102,11 @@ fn start_pass(env: &mut Env<'_>, partitions: &mut Partitions, slot: SlotId) -> O
     let bytes = layers
         .broker_number("log.cleaner.dedupe.buffer.size")?
         .min(i32::MAX.into());
-    let budget = MapBudget {
+    let rate = layers
+        .broker_value("log.cleaner.io.max.bytes.per.second")
+        .text?;
+    let budget = PassBudget {
+        io_bytes_per_second: rate.parse::<f64>().map_or(u64::MAX, |it| it as u64),
         bytes: usize::try_from(bytes).unwrap_or(0),
         load_ppm: millionths(
             &layers

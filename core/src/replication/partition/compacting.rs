@@ -3,7 +3,7 @@
 use super::{Partition, PartitionDuty, PartitionState};
 use crate::{
     config,
-    log::{LogContext, MapBudget},
+    log::{LogContext, PassBudget},
     replication::Effects,
 };
 
@@ -13,7 +13,7 @@ impl Partition {
         &mut self,
         log: &mut LogContext<'_>,
         config: &config::LogConfig,
-        budget: MapBudget,
+        budget: PassBudget,
         secret: impl FnOnce() -> [u8; 16],
         effects: &mut Effects,
     ) {

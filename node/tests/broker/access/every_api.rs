@@ -34,6 +34,8 @@ const RULES: &[(ApiKey, Permissions, Errors)] = rules! {
     RenewDelegationTokenRequestData []
     ExpireDelegationTokenRequestData []
     DescribeDelegationTokenRequestData []
+    StreamsGroupHeartbeatRequestData []
+    StreamsGroupDescribeRequestData []
     ListGroupsRequestData []
     ListTransactionsRequestData []
     DescribeClusterRequestData []

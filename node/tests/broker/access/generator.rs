@@ -242,6 +242,7 @@ impl Generator {
             }
             Kind::Bytes => return self.bytes(name, scope),
             Kind::Int8s => Kind::Int8,
+            Kind::Int16s => Kind::Int16,
             Kind::Int32s => Kind::Int32,
             Kind::Int64s => Kind::Int64,
             Kind::Uuids => Kind::Uuid,

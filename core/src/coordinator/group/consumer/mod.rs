@@ -12,6 +12,7 @@ mod classic_members;
 mod describe;
 mod heartbeat;
 mod migration;
+mod re2;
 mod reconcile;
 mod regex;
 mod roster;

@@ -1,7 +1,6 @@
 //! Regex subscriptions.
 //!
-//! A regex is compiled to a DFA of bounded size, so matching costs one table lookup per byte of a
-//! topic name whatever the client sent. Topic names are ASCII, so Unicode support is off.
+//! Matching takes linear time, and one heartbeat does a bounded part of it. Topic names are ASCII, so Unicode support is off.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,7 +9,7 @@ use std::{
 
 use regex_automata::{nfa::thompson, util::syntax};
 
-use super::automaton::{Automaton, MAX_STEPS};
+use super::automaton::Automaton;
 use crate::{
     acl::{Operation, Resource},
     coordinator::group::{
@@ -25,34 +24,23 @@ use crate::{
 
 const MAX_NFA_BYTES: usize = 1 << 20;
 
-/// RE2's Unicode classes of letters and digits, restricted to ASCII.
-const ASCII_CLASSES: [(&str, &str); 7] = [
-    (r"\pL", "[A-Za-z]"),
-    (r"\p{L}", "[A-Za-z]"),
-    (r"\p{Lu}", "[A-Z]"),
-    (r"\p{Ll}", "[a-z]"),
-    (r"\pN", "[0-9]"),
-    (r"\p{N}", "[0-9]"),
-    (r"\p{Nd}", "[0-9]"),
-];
+/// A request matches no further name after so many steps.
+const STEPS_MAX: usize = 4_000_000;
 
 #[derive(Debug)]
 pub(crate) struct Matcher(Automaton);
 
 impl Matcher {
-    pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
-        Self::build(regex, Automaton::build)
-    }
-
     /// Compiles a regex for text other than topic names. It matches bytes, not characters.
     pub(crate) fn for_any_text(regex: &str) -> Result<Self, ErrorCode> {
-        Ok(Self::build(regex, Automaton::build_for_any_text)?)
+        if super::re2::translate(regex).contains(super::re2::NOTHING) {
+            // A class of other than ASCII characters would silently match nothing.
+            return Err(ErrorCode::InvalidRegularExpression);
+        }
+        Ok(Self::compile(regex)?)
     }
 
-    fn build(
-        regex: &str,
-        determinize: fn(&thompson::NFA) -> Option<Automaton>,
-    ) -> Result<Self, Rejection> {
+    pub(super) fn compile(regex: &str) -> Result<Self, Rejection> {
         let reject = |reason: &str| {
             let message = format!("Invalid SubscribedTopicRegex ({reason}): {regex}");
             Rejection::new(ErrorCode::InvalidRegularExpression, message)
@@ -64,7 +52,7 @@ impl Matcher {
         let built = thompson::Compiler::new()
             .configure(config)
             .syntax(syntax::Config::new().unicode(false).utf8(false))
-            .build(&from_re2(regex));
+            .build(&super::re2::translate(regex));
         let nfa = built.map_err(|error| {
             let mut cause: &dyn Error = &error;
             while let Some(source) = cause.source() {
@@ -81,47 +69,26 @@ impl Matcher {
         if nfa.look_set_any().contains_word_unicode() {
             return Err(reject("Unicode word boundaries are not supported"));
         }
-        determinize(&nfa)
-            .map(Self)
-            .ok_or_else(|| reject(&format!("compiling it takes more than {MAX_STEPS} steps")))
+        Ok(Self(Automaton::new(nfa)))
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
-        self.0.matches(name)
+    /// Keeps the items whose text matches. Keeps none and fails if that takes too long.
+    pub(crate) fn retain<T>(
+        mut self,
+        items: &mut Vec<T>,
+        text: fn(&T) -> &str,
+    ) -> Result<(), ErrorCode> {
+        items.retain(|item| self.0.matches(text(item), STEPS_MAX) == Some(true));
+        if self.0.steps() > STEPS_MAX {
+            items.clear();
+            return Err(ErrorCode::InvalidRegularExpression);
+        }
+        Ok(())
     }
 
     pub(super) fn bytes(&self) -> usize {
         self.0.bytes()
     }
-}
-
-/// Rewrites the RE2 syntax that the regex parser lacks or reads differently.
-fn from_re2(mut regex: &str) -> String {
-    let mut rewritten = String::new();
-    while let Some(at) = regex.find('\\') {
-        let (plain, escape) = regex.split_at(at);
-        rewritten.push_str(plain);
-        if let Some(quoted) = escape.strip_prefix(r"\Q") {
-            let (literal, rest) = quoted.split_once(r"\E").unwrap_or((quoted, ""));
-            rewritten.extend(literal.bytes().map(|byte| format!(r"\x{byte:02x}")));
-            regex = rest;
-        } else if let Some((name, class)) = ASCII_CLASSES
-            .iter()
-            .find(|(name, _)| escape.starts_with(name))
-        {
-            rewritten.push_str(class);
-            regex = &escape[name.len()..];
-        } else {
-            let (pair, rest) = escape.split_at(escape.ceil_char_boundary(2));
-            rewritten.push_str(pair);
-            // In `[\w-.]` RE2 reads the dash as a literal, where the parser expects a range.
-            if matches!(pair, r"\w" | r"\d" | r"\s") && rest.starts_with('-') {
-                rewritten.push('\\');
-            }
-            regex = rest;
-        }
-    }
-    rewritten + regex
 }
 
 #[derive(Debug, Default)]
@@ -131,11 +98,64 @@ struct Entry {
     topics: BTreeSet<Id>,
     /// The topics version and ACL fingerprint that `topics` reflects.
     version: Option<(u64, u64)>,
+    scan: Option<Scan>,
+}
+
+/// An unfinished pass over all topics, in the order of their names.
+#[derive(Debug, Default)]
+struct Scan {
+    /// At its start.
+    version: Option<(u64, u64)>,
+    next: String,
+    matches: BTreeSet<Id>,
 }
 
 impl Entry {
+    /// Starts or continues a scan, and returns it once it is complete.
+    fn advance(
+        &mut self,
+        step: &Step<'_>,
+        regex: &str,
+        version: Option<(u64, u64)>,
+    ) -> Option<Scan> {
+        let mut scan = self.scan.take().unwrap_or_else(|| Scan {
+            version,
+            ..Scan::default()
+        });
+        self.matcher = self.matcher.take().or_else(|| Matcher::compile(regex).ok());
+        let Some(Matcher(automaton)) = &mut self.matcher else {
+            return Some(scan);
+        };
+        let (first, steps_max) = (
+            std::mem::take(&mut scan.next),
+            automaton.steps() + STEPS_MAX,
+        );
+        let names = step.image.topics().map(|topic| topic.name().as_str());
+        for name in names.skip_while(|name| **name < *first) {
+            if automaton.steps() > steps_max {
+                if automaton.bytes() > step.free_bytes {
+                    automaton.clear_cache();
+                }
+                name.clone_into(&mut scan.next);
+                self.scan = Some(scan);
+                return None;
+            }
+            if automaton.matches(name, usize::MAX) == Some(true) {
+                scan.matches.insert(name.into());
+            }
+        }
+        automaton.clear_cache();
+        Some(scan)
+    }
+
     fn bytes(&self) -> usize {
-        let names: usize = self.topics.iter().map(|name| 48 + name.len()).sum();
+        let pending = self.scan.iter().flat_map(|scan| &scan.matches);
+        let names: usize = self
+            .topics
+            .iter()
+            .chain(pending)
+            .map(|name| 48 + name.len())
+            .sum();
         names + self.matcher.as_ref().map_or(0, Matcher::bytes)
     }
 }
@@ -213,26 +233,22 @@ impl Regexes {
             return false;
         };
         self.bytes -= entry.bytes();
-        let matcher = entry
-            .matcher
-            .take()
-            .or_else(|| Matcher::compile(regex).ok());
-        let names = step.image.topics().map(|topic| topic.name().as_str());
-        let matching = names.filter(|name| {
-            matcher
-                .as_ref()
-                .is_some_and(|matcher| matcher.0.matches(name))
-                && step.subject.as_ref().is_none_or(|subject| {
-                    subject.may(
-                        step.image.acls(),
-                        Operation::Describe,
-                        Resource::Topic,
-                        name,
-                    )
-                })
-        });
+        let Some(mut scan) = entry.advance(step, regex, version) else {
+            self.bytes += entry.bytes();
+            return false;
+        };
+        if let Some(subject) = &step.subject {
+            scan.matches.retain(|name| {
+                subject.may(
+                    step.image.acls(),
+                    Operation::Describe,
+                    Resource::Topic,
+                    name,
+                )
+            });
+        }
         let resolved = ResolvedRegex {
-            topics: matching.map(Id::from).collect(),
+            topics: scan.matches,
             version: 0,
             timestamp: step.now.wall.as_millis(),
         };
@@ -241,11 +257,7 @@ impl Regexes {
         if changed && let Ok(record) = step.record(Key::Regex(regex), &resolved) {
             step.append([record]);
         }
-        *entry = Entry {
-            matcher,
-            topics: resolved.topics,
-            version,
-        };
+        (entry.topics, entry.version) = (resolved.topics, scan.version);
         self.bytes += entry.bytes();
         changed
     }

@@ -16,7 +16,10 @@ pub(super) use self::{
     },
     share::{ShareEpoch, ShareMember, StateTopic, StateTopics},
 };
-use crate::coordinator::codec::{Decoded, Reader, Writer};
+use crate::coordinator::{
+    codec::{Decoded, Reader, Writer},
+    inspect::Fields,
+};
 use crate::ids::Uuid;
 
 /// A record key without its first field, the group id.
@@ -130,4 +133,47 @@ impl Value for CommittedOffset {
             topic_id: Uuid(reader.end_with_tag(Reader::fixed)?),
         })
     }
+}
+
+pub(in crate::coordinator) fn inspect(key: &[u8], value: Option<&[u8]>) -> Option<Fields> {
+    let (group, key) = Key::decode(key).ok()??;
+    let fields = Fields::default().text("group", group);
+    let fields = match key {
+        Key::Offset(topic, partition) => fields.text("topic", topic).number("partition", partition),
+        _ => fields.debug("kind", &key),
+    };
+    let Some(value) = value else {
+        return Some(fields);
+    };
+    let state: &dyn std::fmt::Debug = match key {
+        Key::Offset(..) => {
+            let commit = CommittedOffset::decode(value).ok()?;
+            return Some(
+                fields
+                    .number("committed_offset", commit.offset)
+                    .number("leader_epoch", commit.leader_epoch)
+                    .text("metadata", &commit.metadata),
+            );
+        }
+        Key::GroupMetadata => {
+            let group = GroupMetadata::decode(value).ok()?;
+            let members: Vec<&str> = group.members.keys().map(|id| &**id).collect();
+            return Some(
+                fields
+                    .number("generation", group.generation)
+                    .text("protocol", group.protocol.as_deref().unwrap_or_default())
+                    .text("members", &members.join(",")),
+            );
+        }
+        Key::GroupEpoch => &GroupEpoch::decode(value).ok()?,
+        Key::MemberMetadata(_) => &MemberMetadata::decode(value).ok()?,
+        Key::TargetEpoch => &TargetEpoch::decode(value).ok()?,
+        Key::TargetAssignment(_) => &Partitions::decode(value).ok()?,
+        Key::CurrentAssignment(_) => &CurrentAssignment::decode(value).ok()?,
+        Key::Regex(_) => &ResolvedRegex::decode(value).ok()?,
+        Key::ShareMember(_) => &ShareMember::decode(value).ok()?,
+        Key::ShareEpoch => &ShareEpoch::decode(value).ok()?,
+        Key::ShareTopics => &StateTopics::decode(value).ok()?,
+    };
+    Some(fields.debug("state", state))
 }

@@ -110,8 +110,14 @@ fn regex_has_re2_syntax_and_must_match_the_whole_name() {
     let names: Vec<_> = (0..500)
         .map(|n| format!("team-{n}.orders.created"))
         .collect();
+    let patterns: Vec<_> = (0..50).map(|n| format!(r"(^.*\.orders-{n}.*)")).collect();
     for (regex, matches) in [
         ("eu", false),
+        (r"[a-z\x{4e00}-\x{9fff}]+\056[\w-]+[+--]1", true),
+        (&patterns.join("|"), true),
+        (".*a.{40}", false),
+        (r"\p{Greek}*[eé]u\PL[^[&&]+|a{,3}|\<", true),
+        (r"\x{65}[[:alpha:]]{1,2}[].]\p{^N}+\d", true),
         ("orders-1", false),
         ("eu|eu.orders-1", true),
         ("eu.*?", true),
@@ -160,8 +166,8 @@ fn rejected_join_creates_no_group() {
         "\\",
         "\\é",
         "(?!a)b",
+        r"\p{Alpha}",
         "((a{999}){999}){999}",
-        ".*a.{40}",
         r"(?u)\ba",
         &"(".repeat(32_767),
     ] {
@@ -241,4 +247,25 @@ fn group_recovers_from_the_loss_of_any_one_record() {
         world.advance(2 * MINUTE);
         world.assert_drained();
     }
+}
+
+#[test]
+fn costly_regex_is_matched_over_several_heartbeats() {
+    let mut world = World::new(&[]);
+    world.delete_topic(T);
+    for n in 100..130_u8 {
+        let bits = u128::from(n).wrapping_pow(77) ^ u128::from(n | 1).wrapping_pow(91);
+        world.create_topic(&format!("{bits:0128b}"), Uuid([n; 16]), 1);
+    }
+    let regex = "(.?){1000}|.*1.{40}x";
+    let (mut epoch, mut partitions) = world.beat(&regex_beat("a", 0, regex)).unwrap();
+    assert!(partitions.is_empty());
+    for _ in 0..30 {
+        world.advance(1_000);
+        (epoch, partitions) = world.beat(&regex_beat("a", epoch, regex)).unwrap();
+        if !partitions.is_empty() {
+            break;
+        }
+    }
+    assert_eq!(partitions.len(), 30);
 }

@@ -1,4 +1,4 @@
-//! The four delegation token APIs respond as Kafka does without `delegation.token.secret.key`.
+//! Delegation tokens and streams groups, whose APIs respond as in a Kafka that has these features disabled.
 //!
 //! Clients guess the broker's release from the APIs that it lists, so these cannot be left out.
 
@@ -9,10 +9,14 @@ use crate::{
         messages::{
             CreateDelegationTokenResponseData, DescribeDelegationTokenResponseData,
             ExpireDelegationTokenResponseData, RenewDelegationTokenResponseData,
+            StreamsGroupDescribeResponseData, StreamsGroupHeartbeatResponseData,
+            streams_group_describe_response::DescribedGroup,
         },
     },
 };
 
+const NO_STREAMS_GROUPS: KafkaString =
+    KafkaString::from_static("Streams groups are not supported; use group.protocol=classic.");
 const NO_TIMESTAMP: i64 = -1;
 const USER: KafkaString = KafkaString::from_static("User");
 
@@ -51,6 +55,21 @@ pub(super) fn respond(requester: &Principal, version: i16, body: RequestBody) ->
         RequestBody::DescribeDelegationToken(_) => DescribeDelegationTokenResponseData::default()
             .with_error_code(error.code())
             .into(),
-        other => unreachable!("{} is no delegation token API", other.api()),
+        RequestBody::StreamsGroupHeartbeat(_) => StreamsGroupHeartbeatResponseData::default()
+            .with_error_code(ErrorCode::UnsupportedVersion.code())
+            .with_error_message(Some(NO_STREAMS_GROUPS))
+            .into(),
+        RequestBody::StreamsGroupDescribe(request) => {
+            let group =
+                DescribedGroup::default().with_error_code(ErrorCode::UnsupportedVersion.code());
+            let groups = request
+                .group_ids
+                .into_iter()
+                .map(|id| group.clone().with_group_id(id));
+            StreamsGroupDescribeResponseData::default()
+                .with_groups(groups.collect())
+                .into()
+        }
+        other => unreachable!("{} is not disabled", other.api()),
     }
 }
