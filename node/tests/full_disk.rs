@@ -14,6 +14,7 @@ use std::{
 
 use seedlog_test_support::{
     broker::{Process, Site},
+    paths,
     raw::{Batch, Connection},
 };
 
@@ -26,8 +27,9 @@ const STORAGE_ERROR: i16 = 56;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn main() {
-    if let Some(folder) = std::env::var_os(MOUNTED) {
-        fill(Path::new(&folder));
+    if let Some(root) = std::env::var_os(MOUNTED) {
+        drain(Path::new(&root));
+        fill(Path::new(&root));
         return;
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk");
@@ -117,7 +119,65 @@ fn fill(folder: &Path) {
     println!("a deleted topic made room; retention kept it while 100 MiB went through 64");
     assert!(process.alive());
     assert!(process.stop().success());
-    println!("4 passed, 0 failed");
+    println!("6 passed, 0 failed");
+}
+
+/// New groups read a full disk, and compaction frees it.
+fn drain(root: &Path) {
+    let site = Site::new(
+        &root.join("broker"),
+        None,
+        "log.cleaner.backoff.ms=100\nlog.segment.delete.delay.ms=100\n",
+    );
+    let mut process = site.start();
+    let seedlog = |line: &str, input: &str| {
+        let script = format!(
+            "{input} | \"$0\" {line} -b {} --timeout-ms 30000",
+            site.address()
+        );
+        let output = Command::new("sh")
+            .args(["-c", &script])
+            .arg(paths::binary())
+            .output()
+            .expect("sh starts");
+        assert!(output.status.success(), "{line}: {output:?}");
+        output.stdout.len()
+    };
+    seedlog(
+        "topic create table bulk small --config segment.bytes=4194304",
+        ":",
+    );
+    seedlog(
+        "produce table --key-separator :",
+        "seq -f key:%01000g 20000",
+    );
+    let mut client = connect(&site);
+    fill_up(&mut client, &mut Vec::new());
+    let small = [(0, Batch::of(&[vec![0; 100]], 1).bytes)];
+    while client.produce("small", 1, &small).expect("a response")[0].error == 0 {}
+
+    assert_eq!(
+        seedlog("consume table -g drain --from-beginning -e", ":"),
+        20_000 * 1_001
+    );
+    assert_eq!(
+        seedlog("consume table -g drain --from-beginning -e", ":"),
+        0
+    );
+    seedlog(
+        "group reset-offsets jobs --share -t table --to-earliest --execute",
+        ":",
+    );
+    assert_eq!(
+        seedlog("consume table --share-group jobs -n 10", ":"),
+        10 * 1_001
+    );
+    println!("new groups read and commit on a full disk");
+
+    assert!(!produce(&mut client, "bulk", 0).1);
+    seedlog("topic alter table --config cleanup.policy=compact", ":");
+    await_room(&mut client, &mut process, "bulk", &mut Vec::new());
+    println!("compaction made room");
 }
 
 fn connect(site: &Site) -> Connection {

@@ -16,6 +16,10 @@ use seedlog_test_support::{
 };
 
 use crate::replay::{recordings, reproduced};
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
+};
 
 struct Setup {
     issuer: Issuer,
@@ -235,4 +239,50 @@ fn session_ends_with_its_token_unless_the_client_presents_a_new_one() {
         raw.call(1, &MetadataRequestData::default()).is_err()
     });
     wait_until("its log line", || setup.log().contains("session expired"));
+}
+
+#[test]
+fn size_of_a_token_is_limited_only_by_its_setting() {
+    for (settings, is_admitted) in [("", true), ("sasl.server.max.receive.size=20000", false)] {
+        let setup = Setup::new(settings);
+        let _broker = setup.site.start();
+        setup.run(&setup.properties("alice"), "topic list").unwrap();
+        let command = if is_admitted {
+            "topic list"
+        } else {
+            "topic list --timeout-ms 500"
+        };
+        let result = setup.run(&setup.properties("many-groups"), command);
+        assert_eq!(result.is_ok(), is_admitted, "{result:?}");
+    }
+}
+
+#[test]
+fn keys_load_in_any_base64_and_outlast_a_set_of_unusable_ones() {
+    let setup = Setup::new("");
+    setup.issuer.state().rotate(Key::rsa());
+    let mut set: serde_json::Value = setup.issuer.state().keys().parse().unwrap();
+    let modulus = &mut set["keys"][2]["n"];
+    let bytes = URL_SAFE_NO_PAD.decode(modulus.as_str().unwrap()).unwrap();
+    *modulus = STANDARD.encode([vec![0], bytes].concat()).into();
+    let keys = setup.files.file(&set.to_string());
+    setup.site.configure(&format!(
+        "sasl.oauthbearer.jwks.endpoint.url=file://{}",
+        keys.display()
+    ));
+    let _broker = setup.site.start();
+    let alice = setup.properties("alice");
+    setup.run(&alice, "topic list").unwrap();
+    assert!(
+        setup
+            .log()
+            .lines()
+            .any(|it| it.contains("skipped keys") && it.contains("shared"))
+    );
+
+    fs::write(&keys, r#"{"keys":[{"kty":"RSA","kid":"garbled","n":"!"}]}"#).unwrap();
+    wait_until("the warning", || setup.log().contains("garbled"));
+    setup.run(&alice, "topic list").unwrap();
+    fs::write(&keys, r#"{"keys":[]}"#).unwrap();
+    wait_until("the withdrawal", || setup.is_rejected(&alice));
 }

@@ -15,7 +15,9 @@ use seedlog_core::{
         messages::{self as m, txn_offset_commit_request as commit},
     },
 };
-use seedlog_test_support::{broker::Site, paths, raw::Connection};
+use seedlog_test_support::{
+    application::wait_until, broker::Site, paths, raw::Connection, security::Certificates,
+};
 
 fn site(name: &str) -> Site {
     let settings = "log.cleaner.backoff.ms=50\nlog.cleaner.max.compaction.lag.ms=2000\nlog.cleaner.delete.retention.ms=100\n\
@@ -311,4 +313,25 @@ fn transactional_offset_committed_once_survives_compaction_of_the_internal_topic
         .collect();
     assert_eq!(committed, [1, 20]);
     assert_eq!(init(&mut client).producer_id, producer.producer_id);
+}
+
+#[test]
+fn compaction_keeps_to_its_io_rate() {
+    let dir = tempfile::tempdir().unwrap();
+    let site = Site::standalone(
+        dir.path(),
+        "log.cleaner.backoff.ms=10\nlog.cleaner.io.max.bytes.per.second=1000000\nlog.cleanup.policy=compact\nlog.segment.bytes=1048576\n",
+    );
+    let (broker, start) = (site.start(), Instant::now());
+    let files = Certificates::generate();
+    let lines = format!("key:{:01000}\n", 0).repeat(1_500);
+    files
+        .run(broker.address(), "", "produce t --key-separator :", &lines)
+        .unwrap();
+    let first = site.partition("t", 0).join(format!("{:020}.log", 0));
+    wait_until("the pass", || {
+        first.metadata().is_ok_and(|it| it.len() < 100_000)
+    });
+    // It reads the segment twice.
+    assert!(start.elapsed().as_secs() >= 1);
 }

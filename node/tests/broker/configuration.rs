@@ -279,3 +279,30 @@ fn dev_advertises_the_given_address() {
     let metadata = client.call(9, &MetadataRequestData::default()).unwrap();
     assert_eq!(metadata.brokers[0].host.as_str(), "127.0.0.9");
 }
+
+#[test]
+fn empty_file_gets_a_warning() {
+    let dir = temp_dir();
+    let file = dir.path().join("server.properties");
+    for text in ["", "\u{feff}# rendered\r\n\r\n"] {
+        fs::write(&file, text).unwrap();
+        let notes = NodeConfig::load(&file, &[]).unwrap().notes;
+        assert!(notes[0].contains("is empty; anyone"), "{notes:?}");
+    }
+}
+
+#[test]
+fn socket_buffer_sizes_apply_unless_they_are_kafkas_default() {
+    let size = |bytes: &str| {
+        let settings = [
+            ("listeners", "PLAINTEXT://127.0.0.1:0"),
+            ("socket.receive.buffer.bytes", bytes),
+        ];
+        let config = NodeConfig::from_settings(
+            settings.map(|(name, value)| (name.to_owned(), value.to_owned())),
+        );
+        rustix::net::sockopt::socket_recv_buffer_size(&config.unwrap().bind().unwrap()[0]).unwrap()
+    };
+    assert_eq!(size("102400"), size("-1"));
+    assert!(size("8192") < size("-1"));
+}

@@ -24,3 +24,4 @@ mod replay;
 mod scale;
 mod security;
 mod start;
+mod starvation;

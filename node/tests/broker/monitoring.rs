@@ -312,3 +312,22 @@ fn denied_requests_are_logged_and_counted() {
         "{log}"
     );
 }
+
+#[test]
+fn probes_and_metrics_show_the_isr_and_the_use_of_limits() {
+    let mut node = Node::start("max.connections=7\n");
+    node.client.await_topic("t");
+    assert!(node.request("GET /in-sync").starts_with("HTTP/1.1 200"));
+    let metrics = node.request("GET /metrics");
+    let of = |name: &str, resource: &str| {
+        value(
+            &metrics,
+            &format!("resource_{name}{{resource=\"{resource}\"}}"),
+        ) as u64
+    };
+    assert_eq!(
+        [of("used", "connections"), of("limit", "connections")],
+        [1, 7]
+    );
+    assert_eq!(of("limit", "transaction_state_bytes"), 256 << 20);
+}

@@ -6,8 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use seedlog_core::protocol::messages::{ApiVersionsRequestData, StreamsGroupHeartbeatRequestData};
 use seedlog_test_support::{
     broker::{FlushPolicy, Process, Site},
+    features::levels_of,
     paths::{binary, temp_dir},
     raw::Connection,
 };
@@ -178,4 +180,25 @@ fn folder_that_kafka_has_locked_is_in_use() {
     let data = dir.path().to_str().unwrap();
     let said = refused(&["dev", "--listen", "127.0.0.1:0", "--data", data]);
     assert!(said.contains("in use by another process"), "{said}");
+}
+
+/// franz-go guesses the release from the list of APIs, and web consoles read `metadata.version`.
+#[test]
+fn tools_see_kafka_4_3() {
+    let dir = temp_dir();
+    let broker = Site::standalone(dir.path(), "").start();
+    assert_eq!(levels_of(broker.address(), ["metadata.version"]), [30]);
+    let mut client = Connection::to(broker.address());
+    let apis = client
+        .call(0, &ApiVersionsRequestData::default())
+        .unwrap()
+        .api_keys;
+    assert!((83..=92).all(|key| apis.iter().any(|it| it.api_key == key)));
+    assert_eq!(
+        client
+            .call(0, &StreamsGroupHeartbeatRequestData::default())
+            .unwrap()
+            .error_code,
+        35
+    );
 }

@@ -260,7 +260,9 @@ pub(crate) fn node_restored(setting: &Setting) -> String {
     host.empty();
     let report = host.run("Restore a node", 0);
     assert!(
-        report.contains("nothing is lost") && !report.contains(UNCHANGED),
+        report.contains("no quorum forms")
+            && !report.contains("nothing is lost")
+            && !report.contains(UNCHANGED),
         "{report}"
     );
     trio.start(&[3, 1, 2]);

@@ -428,7 +428,9 @@ fn links_and_stores(setting: &Setting) -> String {
         "openssl pkcs12 -export -in node.pem -certfile ca.pem -name node -passout env:P -out node.p12
          openssl pkcs8 -topk8 -in node.pem -passout env:P -out encrypted.pem; openssl x509 -in node.pem >>encrypted.pem
          keytool -importcert -noprompt -file ca.pem -keystore ca.p12 -storepass $P
-         keytool -importkeystore -srckeystore node.p12 -destkeystore \"node's.jks\" -deststoretype JKS -srcstorepass $P -deststorepass $P",
+         keytool -importkeystore -srckeystore node.p12 -destkeystore \"node's.jks\" -deststoretype JCEKS -srcstorepass $P -deststorepass $P
+         keytool -importkeystore -srckeystore node.p12 -srcalias node -destkeystore node.jks -deststoretype JKS -srcstorepass $P -deststorepass $P -destkeypass key-secret
+         keytool -importcert -noprompt -file ca.pem -keystore ca.jks -storetype JKS -storepass $P",
     );
     let store = |kind: &str, file: &str| {
         format!(
@@ -461,8 +463,14 @@ fn links_and_stores(setting: &Setting) -> String {
         "{} -srcstorepass $P -deststorepass $P",
         conversion.trim()
     ));
+    let jks = store("keystore", "node.jks").replace("PKCS12", "JKS");
+    assert!(start_error(jks.clone()).contains("ssl.key.password does not decrypt"));
+    assert!(
+        start_error(jks.clone() + "ssl.keystore.password=wrong").contains("password does not open")
+    );
     let stores = [
-        store("keystore", "node.p12"),
+        jks + &store("truststore", "ca.jks")
+            + "ssl.key.password=key-secret\nssl.truststore.password=\n",
         store("keystore", "node's.jks.p12") + &store("truststore", "ca.p12"),
         format!(
             "{}ssl.key.password={PASSWORD}",
@@ -477,7 +485,7 @@ fn links_and_stores(setting: &Setting) -> String {
     );
     records_survive_a_restart(&mut cluster);
     cluster.logs();
-    "PKCS#12, converted JKS and encrypted PEM; 10 MB survive a kill of all nodes".to_owned()
+    "PKCS#12, JKS, converted JCEKS and encrypted PEM; 10 MB survive a kill of all nodes".to_owned()
 }
 
 fn records_survive_a_restart(cluster: &mut Cluster) {

@@ -22,6 +22,7 @@ pub struct ClientSecurity {
     pub(super) login: Option<Login>,
     pub(super) tokens: Option<Arc<TokenSource>>,
     ignored: Vec<String>,
+    subject: Option<String>,
 }
 
 /// A security setting that is invalid, unsupported or unreadable.
@@ -36,6 +37,7 @@ impl ClientSecurity {
             login,
             tokens: None,
             ignored: Vec::new(),
+            subject: None,
         }
     }
 
@@ -74,6 +76,19 @@ impl ClientSecurity {
         &self.ignored
     }
 
+    /// Returns the principal under a broker's default mapping rules; `None` if a token decides it.
+    #[must_use]
+    pub fn principal(&self) -> Option<String> {
+        let name = self
+            .login
+            .as_ref()
+            .map(Login::user)
+            .or(self.subject.as_deref());
+        self.tokens
+            .is_none()
+            .then(|| format!("User:{}", name.unwrap_or("ANONYMOUS")))
+    }
+
     fn read(properties: &OverrideMap) -> Result<Self, String> {
         let get = |name: &str| properties.get(name).map(|value| value.trim());
         let protocol = SecurityProtocol::parse(get("security.protocol").unwrap_or("PLAINTEXT"));
@@ -110,6 +125,7 @@ impl ClientSecurity {
         }
         if protocol.uses_tls() {
             security.tls = Some(Connector::load(properties, "")?);
+            security.subject = tls::own_subject(get);
         }
         if protocol.uses_sasl() && get("sasl.mechanism") == Some("OAUTHBEARER") {
             let (tokens, login) = TokenSource::load(properties)?;

@@ -35,6 +35,6 @@ impl NodeConfig {
             advertised_port: 0,
             kind: protocol::Listener::Broker,
         };
-        listener.bind().map(Some)
+        listener.bind(&self.properties).map(Some)
     }
 }

@@ -6,7 +6,11 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener},
 };
 
-use seedlog_core::{config::StaticConfig, protocol};
+use rustix::net::sockopt;
+use seedlog_core::{
+    config::{OverrideMap, StaticConfig},
+    protocol,
+};
 
 use super::{
     Problems,
@@ -67,7 +71,7 @@ impl ListenerConfig {
     }
 
     /// Binds the socket.
-    pub(super) fn bind(&self) -> Result<TcpListener, BindError> {
+    pub(super) fn bind(&self, properties: &OverrideMap) -> Result<TcpListener, BindError> {
         let bound = if self.host.is_empty() {
             // One socket for both families where the system has IPv6, as Java does.
             TcpListener::bind((IpAddr::from(Ipv6Addr::UNSPECIFIED), self.port))
@@ -77,7 +81,21 @@ impl ListenerConfig {
         };
         let listening = bound.and_then(|listener| {
             // Said again with a longer queue: when many clients reconnect at once, the default loses some for seconds.
-            rustix::net::listen(&listener, BACKLOG)?;
+            let number = |name: &str| properties.get(name)?.parse::<i32>().ok();
+            let backlog = number("socket.listen.backlog.size").unwrap_or(0);
+            rustix::net::listen(&listener, BACKLOG.max(backlog))?;
+            // Kafka's sample file spells out the default, which is slower than the system's own tuning.
+            let size = |name| {
+                usize::try_from(number(name)?)
+                    .ok()
+                    .filter(|it| *it != KAFKA_BUFFER_BYTES)
+            };
+            if let Some(bytes) = size("socket.send.buffer.bytes") {
+                sockopt::set_socket_send_buffer_size(&listener, bytes)?;
+            }
+            if let Some(bytes) = size("socket.receive.buffer.bytes") {
+                sockopt::set_socket_recv_buffer_size(&listener, bytes)?;
+            }
             Ok(listener)
         });
         listening.map_err(|cause| BindError {
@@ -401,6 +419,8 @@ fn check_inter_broker(settings: &StaticConfig, clients: &[Endpoint], problems: &
 
 /// How many connections may wait to be accepted; the system may allow fewer.
 const BACKLOG: i32 = 1024;
+
+const KAFKA_BUFFER_BYTES: usize = 102_400;
 
 /// Kafka's default of `listeners`.
 const LISTENERS: &str = "PLAINTEXT://:9092";

@@ -213,7 +213,10 @@ impl NodeConfig {
     ///
     /// When an address cannot be bound.
     pub fn bind(&self) -> Result<Vec<TcpListener>, BindError> {
-        self.listeners.iter().map(ListenerConfig::bind).collect()
+        self.listeners
+            .iter()
+            .map(|it| it.bind(&self.properties))
+            .collect()
     }
 
     /// Says to the broker what it needs to know; ports chosen by the system are those that were bound.

@@ -20,13 +20,25 @@ impl NodeConfig {
         let loaded = check_settings(&config).and_then(|()| NodeSecurity::load(&config));
         self.security =
             loaded.map_err(|problem| SettingsError::Refused(Problems(vec![problem])))?;
-        let configured = self
+        const LIMIT: &str = "sasl.server.max.receive.size";
+        let limit = &mut self.limits.frames.unauthenticated_max;
+        *limit = self
             .properties
-            .get("sasl.server.max.receive.size")
-            .and_then(|bytes| bytes.trim().parse().ok());
-        self.limits.frames.unauthenticated_max = configured
-            .unwrap_or(usize::MAX)
-            .min(UNAUTHENTICATED_FRAME_BYTES_MAX);
+            .get(LIMIT)
+            .and_then(|it| it.parse().ok())
+            .unwrap_or(*limit);
+        if self.security.issuers().is_empty() {
+            *limit = UNAUTHENTICATED_FRAME_BYTES_MAX.min(*limit);
+        } else {
+            // The core applies each listener's own limit.
+            let all = self
+                .properties
+                .iter()
+                .filter(|(name, _)| name.ends_with(LIMIT));
+            *limit = all
+                .filter_map(|(_, it)| it.parse().ok())
+                .fold(*limit, usize::max);
+        }
         self.notes.extend(notes(&config));
         Ok(self)
     }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use seedlog_core::config::OverrideMap;
+use seedlog_core::{config::OverrideMap, security::SecurityProtocol};
 
 use super::{NodeConfig, Problems, SettingsError, environment, file, providers};
 
@@ -19,7 +19,24 @@ impl NodeConfig {
                 path: file.to_owned(),
                 cause,
             })?;
-        Self::complete(settings, overrides, Problems::default(), notes)
+        let is_empty = settings.is_empty();
+        let mut config = Self::complete(settings, overrides, Problems::default(), notes)?;
+        if is_empty {
+            let is_open = config.listeners.iter().any(|it| {
+                SecurityProtocol::of_listener(&config.properties, &it.name)
+                    == SecurityProtocol::Plaintext
+            });
+            let risk = if is_open {
+                "; anyone who reaches this node may connect, without authentication"
+            } else {
+                ""
+            };
+            config.notes.insert(
+                0,
+                format!("the configuration file {} is empty{risk}", file.display()),
+            );
+        }
+        Ok(config)
     }
 
     /// Reads `KAFKA_*` variables, then overrides.

@@ -217,7 +217,7 @@ impl Files {
         }
         match op {
             FileOp::Write { file, ref data, .. }
-                if data.leaves_reserve && !self.has_room(file, data.len()) =>
+                if data.leaves_reserve && !self.has_room(file, data) =>
             {
                 // What was written to the file before ends before.
                 self.write_pending(completed);
@@ -323,10 +323,17 @@ impl Files {
     }
 
     /// Returns whether records may take so many bytes more of the disk on which a file is.
-    fn has_room(&mut self, file: FileId, bytes: usize) -> bool {
+    fn has_room(&mut self, file: FileId, data: &WriteData) -> bool {
         let table = &self.table;
         self.reserve
-            .admits(bytes, table.dirs(), || table.log_dir(file))
+            .admits(data.len(), table.dirs(), || table.log_dir(file))
+            || table
+                .log_dir(file)
+                .zip(table.path(file))
+                .is_some_and(|(dir, path)| {
+                    self.reserve
+                        .lends(&table.dirs()[usize::from(dir.0)], path, data)
+                })
     }
 
     fn write(&mut self, file: FileId, at: u64, data: &WriteData) -> io::Result<()> {

@@ -5,7 +5,11 @@
 
 use std::path::{Path, PathBuf};
 
-use seedlog_core::storage::LogDirId;
+use seedlog_core::{
+    batch::BatchHeader,
+    controller::decide::is_internal_topic,
+    storage::{FilePath, LogDirId, WriteData},
+};
 
 /// How large a file system is, and how much of it this user may still fill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +30,12 @@ impl Space {
         (space.size > 0).then_some(space)
     }
 
+    fn reserve(self) -> u64 {
+        (self.size / 100).clamp(RESERVE_MIN, RESERVE_MAX)
+    }
+
     fn above_reserve(self) -> u64 {
-        let reserve = (self.size / 100).clamp(RESERVE_MIN, RESERVE_MAX);
-        self.free.saturating_sub(reserve)
+        self.free.saturating_sub(self.reserve())
     }
 }
 
@@ -73,11 +80,38 @@ impl Reserve {
         room.is_none_or(|room| bytes <= *room)
     }
 
+    /// Returns whether a write that helps to drain the disk fits its part of the reserve.
+    pub(super) fn lends(&self, dir: &Path, file: &FilePath, data: &WriteData) -> bool {
+        let topic = file
+            .parent()
+            .name()
+            .rsplit_once('-')
+            .map(|it| is_internal_topic(it.0));
+        // The last eighth is for checkpoints and the metadata log. Compaction has two more to itself.
+        let eighths_left = match file.name().ends_with(".cleaned") {
+            true => 1,
+            false if topic == Some(true) || is_marker(data) => 3,
+            false => return false,
+        };
+        (self.look)(dir).is_none_or(|space| {
+            space.free >= space.reserve() / 8 * eighths_left + data.len() as u64
+        })
+    }
+
     /// Has the next write ask again: others fill disks, too.
     pub(super) const fn ask_again(&mut self) {
         self.left = 0;
     }
 }
+
+/// An open transaction holds `read_committed` consumers back until its marker is written.
+fn is_marker(data: &WriteData) -> bool {
+    data.len() <= MARKER_BYTES_MAX
+        && BatchHeader::read(&[data.head.as_slice(), &data.body].concat())
+            .is_ok_and(|it| it.attributes().is_control())
+}
+
+const MARKER_BYTES_MAX: usize = 128;
 
 /// Some hundred checkpoints, and what the metadata log grows by while topics are deleted.
 const RESERVE_MIN: u64 = 4 << 20;

@@ -75,6 +75,22 @@ impl Writer<'_> {
             "Open Kafka connections, inbound and outbound",
             snapshot.connections,
         )?;
+        let usage = || {
+            snapshot
+                .usage
+                .iter()
+                .map(|it| ([("resource", it.resource)], it))
+        };
+        self.gauges(
+            "resource_used",
+            "The use of a limited resource",
+            usage().map(|(label, it)| (label, it.used)),
+        )?;
+        self.gauges(
+            "resource_limit",
+            "The use at which the node rejects or evicts",
+            usage().map(|(label, it)| (label, it.limit)),
+        )?;
         let longest = ConstGauge::new(snapshot.longest_turn.as_secs_f64());
         self.single(
             "event_loop_longest_turn_seconds",

@@ -136,6 +136,10 @@ impl Server {
                 true => plain(StatusCode::OK, "ready"),
                 false => plain(StatusCode::SERVICE_UNAVAILABLE, "not ready"),
             },
+            "/in-sync" => match self.query(Query::InSync).await? {
+                true => plain(StatusCode::OK, "in sync"),
+                false => plain(StatusCode::SERVICE_UNAVAILABLE, "not in sync"),
+            },
             "/metrics" => {
                 let snapshot = self.snapshot().await?;
                 let mut lags = Lags::local(&snapshot.status);
@@ -166,7 +170,7 @@ impl Server {
             }
             _ => plain(
                 StatusCode::NOT_FOUND,
-                "not found; the paths are /, /metrics, /health and /ready",
+                "not found; the paths are /, /metrics, /health, /ready and /in-sync",
             ),
         })
     }

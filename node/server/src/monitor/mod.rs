@@ -10,9 +10,16 @@ mod lag;
 mod meters;
 mod page;
 
-use std::{io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration};
+use std::{
+    collections::BTreeMap, io, net::TcpListener, sync::Arc, thread::JoinHandle, time::Duration,
+};
 
-use seedlog_core::{broker::Status, event::Event, ids::ConnectionId, time::Instant};
+use seedlog_core::{
+    broker::{LimitUsage, Status},
+    event::Event,
+    ids::ConnectionId,
+    time::Instant,
+};
 use tokio::sync::{mpsc, oneshot};
 
 pub use self::event_log::expect_outage;
@@ -26,6 +33,8 @@ use crate::{client::ClientSecurity, files::Space};
 #[derive(Debug, Default)]
 pub(crate) struct Monitor {
     log: Option<EventLog>,
+    /// When the next warning about each resource is due.
+    next_warnings: BTreeMap<&'static str, Instant>,
     pub(crate) recorder: Option<Recorder>,
     pub(crate) queries: Option<mpsc::Receiver<Query>>,
 }
@@ -34,6 +43,7 @@ pub(crate) struct Monitor {
 #[derive(Debug)]
 pub(crate) enum Query {
     Ready(oneshot::Sender<bool>),
+    InSync(oneshot::Sender<bool>),
     Snapshot(oneshot::Sender<Snapshot>),
 }
 
@@ -42,6 +52,7 @@ pub(crate) enum Query {
 pub(crate) struct Snapshot {
     pub(crate) status: Status,
     pub(crate) connections: usize,
+    pub(crate) usage: Vec<LimitUsage>,
     pub(crate) longest_turn: Duration,
     pub(crate) volume: Option<Space>,
 }
@@ -91,6 +102,29 @@ impl Monitor {
         }
         if let Some(recorder) = &mut self.recorder {
             recorder.tick(now, is_open);
+        }
+    }
+
+    /// Warns once an hour of each resource whose use is above 80 % of its limit.
+    pub(crate) fn check_usage(&mut self, now: Instant, usage: &[LimitUsage]) {
+        for &LimitUsage {
+            resource,
+            setting,
+            used,
+            limit,
+        } in usage
+        {
+            let next = self.next_warnings.entry(resource).or_default();
+            if used > limit - limit / 5 && *next <= now {
+                *next = now.plus_millis(3_600_000);
+                tracing::warn!(
+                    resource,
+                    used,
+                    limit,
+                    setting,
+                    "a resource is near its limit"
+                );
+            }
         }
     }
 

@@ -15,6 +15,7 @@ use super::{endpoint::Endpoint, keys::KeySet};
 use crate::config::read_text;
 
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const NO_KEY: &str = "no RSA, EC or Ed25519 key for signatures";
 const FILE_REFRESH: Duration = Duration::from_secs(1);
 /// Bounds the requests that strangers can cause with unknown keys.
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
@@ -52,7 +53,7 @@ impl Issuer {
                 .ids()
                 .is_empty()
             {
-                return Err(problem(&"no RSA, EC or Ed25519 key for signatures"));
+                return Err(problem(&NO_KEY));
             }
             refresh = refresh.min(FILE_REFRESH);
         }
@@ -79,15 +80,29 @@ impl Issuer {
         let (mut logged, mut backoff) = (None, self.backoff);
         loop {
             let text = self.endpoint.read(None).await;
-            let keys =
-                text.and_then(|text| Ok((KeySet::parse(&text).map_err(io::Error::other)?, text)));
+            let keys = text.and_then(|text| {
+                let keys = KeySet::parse(&text).map_err(io::Error::other)?;
+                // A set without signature entries withdraws all keys.
+                if keys.ids().is_empty() && !keys.skipped().is_empty() {
+                    return Err(io::Error::other(format!(
+                        "{NO_KEY}; skipped {:?}",
+                        keys.skipped()
+                    )));
+                }
+                Ok((keys, text))
+            });
             let outcome = keys
                 .as_ref()
-                .map(|(keys, _)| keys.ids())
+                .map(|(keys, _)| (keys.ids(), keys.skipped().to_vec()))
                 .map_err(ToString::to_string);
             match &outcome {
                 _ if logged.as_ref() == Some(&outcome) => {}
-                Ok(ids) => tracing::info!(listener, ?ids, "loaded the issuer's keys"),
+                Ok((ids, skipped)) => {
+                    tracing::info!(listener, ?ids, "loaded the issuer's keys");
+                    if !skipped.is_empty() {
+                        tracing::warn!(listener, ids = ?skipped, "skipped keys that are malformed or not public signature keys");
+                    }
+                }
                 Err(error) => tracing::warn!(
                     listener,
                     error,

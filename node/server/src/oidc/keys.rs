@@ -1,5 +1,6 @@
 //! An issuer's public keys (RFC 7517), and the signatures of its tokens.
 
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jsonwebtoken::{
     Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header,
     errors::ErrorKind,
@@ -12,7 +13,11 @@ use serde_json::{Map, Value};
 const CANDIDATES_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(crate) struct KeySet(Vec<Key>);
+pub(crate) struct KeySet {
+    keys: Vec<Key>,
+    /// The ids of the other entries, except for encryption keys.
+    skipped: Vec<String>,
+}
 
 #[derive(Debug)]
 struct Key {
@@ -28,18 +33,35 @@ impl KeySet {
         let document: Value = serde_json::from_str(text).unwrap_or_default();
         let keys = document["keys"].as_array();
         let keys = keys.ok_or("the content is not a JSON Web Key Set")?;
-        Ok(Self(keys.iter().filter_map(Key::parse).collect()))
+        let mut set = Self {
+            keys: Vec::new(),
+            skipped: Vec::new(),
+        };
+        for entry in keys {
+            match Key::parse(entry) {
+                Some(key) => set.keys.push(key),
+                None if entry["use"] == "enc" => {}
+                None => set
+                    .skipped
+                    .push(entry["kid"].as_str().unwrap_or_default().to_owned()),
+            }
+        }
+        Ok(set)
+    }
+
+    pub(super) fn skipped(&self) -> &[String] {
+        &self.skipped
     }
 
     pub(super) fn ids(&self) -> Vec<String> {
-        let keys = self.0.iter();
+        let keys = self.keys.iter();
         keys.map(|key| key.id.clone().unwrap_or_default()).collect()
     }
 }
 
 impl Key {
     fn parse(value: &Value) -> Option<Self> {
-        let jwk: Jwk = serde_json::from_value(value.clone()).ok()?;
+        let jwk: Jwk = serde_json::from_value(normalized(value)?).ok()?;
         let key = DecodingKey::from_jwk(&jwk).ok()?;
         let common = jwk.common;
         let may_verify = common
@@ -66,6 +88,27 @@ impl Key {
     }
 }
 
+/// Like Kafka, accepts either base64 alphabet, padding, and the sign byte that Java puts before a modulus.
+fn normalized(key: &Value) -> Option<Value> {
+    let mut key = key.clone();
+    for name in ["n", "e", "x", "y"] {
+        let Some(Value::String(text)) = key.get_mut(name) else {
+            continue;
+        };
+        let plain = text
+            .replace('+', "-")
+            .replace('/', "_")
+            .replace(['=', ' ', '\r', '\n'], "");
+        let bytes = URL_SAFE_NO_PAD.decode(plain).ok()?;
+        let zeros = bytes
+            .iter()
+            .take_while(|it| **it == 0 && matches!(name, "n" | "e"))
+            .count();
+        *text = URL_SAFE_NO_PAD.encode(&bytes[zeros..]);
+    }
+    Some(key)
+}
+
 impl TokenVerifier for KeySet {
     fn verify(&self, token: &str, subject_claim: &str) -> Result<Claims, TokenError> {
         let header = decode_header(token).ok();
@@ -78,7 +121,7 @@ impl TokenVerifier for KeySet {
         validation.required_spec_claims.clear();
         (validation.validate_exp, validation.validate_aud) = (false, false);
         let named = self
-            .0
+            .keys
             .iter()
             .filter(|key| header.kid.is_none() || key.id == header.kid);
         for key in named

@@ -6,8 +6,21 @@ use rustix::net::sockopt::set_socket_keepalive;
 use seedlog_core::{broker::Input, ids::ConnectionId};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::{Shard, connection::Connection, security::handshake};
+use super::{
+    Shard,
+    addresses::Addresses,
+    connection::{Connection, Origin},
+    listener_limits::{ListenerLimits, Permit},
+    security::handshake,
+};
 use crate::{machine::Machine, tls::Tls};
+
+/// The accepted connections, as the limits count them.
+#[derive(Default)]
+pub(super) struct Accepted {
+    addresses: Addresses,
+    listeners: ListenerLimits,
+}
 
 /// Accepts connections of one listener for ever.
 pub(super) async fn accept<M: Machine + 'static>(
@@ -15,10 +28,18 @@ pub(super) async fn accept<M: Machine + 'static>(
     listener: TcpListener,
     number: u16,
 ) {
+    let mut warned: Option<std::time::Instant> = None;
     loop {
-        // The system's queue holds them meanwhile, as Kafka's does.
-        while shard.borrow().is_full(number) {
+        let limit = shard.borrow_mut().reached_limit(number);
+        if let Some(limit) = limit {
+            if warned.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
+                warned = Some(std::time::Instant::now());
+                let address = listener.local_addr().ok().map(tracing::field::display);
+                tracing::warn!(address, "new connections wait: reached {limit}");
+            }
+            // The system's queue holds them meanwhile, as in Kafka.
             tokio::time::sleep(WAIT).await;
+            continue;
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
@@ -53,10 +74,10 @@ fn admit<M: Machine + 'static>(
         tracing::debug!(%error, %peer, "connection closed during accept");
         return;
     }
-    shard.borrow_mut().addresses.add(peer.ip());
+    let permit = shard.borrow_mut().count_accepted(peer, listener);
     let acceptor = shard.borrow().security.acceptor(listener);
     let Some(acceptor) = acceptor else {
-        return serve(shard, stream, peer, listener, None);
+        return serve(shard, stream, peer, (listener, permit), None);
     };
     shard.borrow_mut().handshakes += 1;
     let shard = Rc::clone(shard);
@@ -64,7 +85,7 @@ fn admit<M: Machine + 'static>(
         let tls = handshake(&shard, &acceptor, &mut stream, peer).await;
         shard.borrow_mut().handshakes -= 1;
         match tls {
-            Some(_) => serve(&shard, stream, peer, listener, tls),
+            Some(_) => serve(&shard, stream, peer, (listener, permit), tls),
             None => shard.borrow_mut().release_address(peer),
         }
     });
@@ -74,7 +95,7 @@ fn serve<M: Machine + 'static>(
     shard: &Rc<RefCell<Shard<M>>>,
     stream: TcpStream,
     peer: SocketAddr,
-    listener: u16,
+    (listener, permit): (u16, Permit),
     tls: Option<(Box<Tls>, String)>,
 ) {
     let (tls, principal) = tls.unzip();
@@ -85,6 +106,9 @@ fn serve<M: Machine + 'static>(
         let now = shard.now.instant;
         let mut connection = Connection::new(write, peer, now);
         connection.tls = tls;
+        if shard.limits.listeners_of_nodes.contains(&listener) {
+            connection.origin = Origin::NodeListener;
+        }
         connection.unauthenticated_since = shard.security.uses_sasl(listener).then_some(now);
         shard.connections.insert(id, connection);
         shard.feed(Input::Connected {
@@ -100,21 +124,77 @@ fn serve<M: Machine + 'static>(
     let shard = Rc::clone(shard);
     tokio::task::spawn_local(async move {
         poll_fn(|context| shard.borrow_mut().poll_connection(id, &mut read, context)).await;
+        drop(permit);
     });
 }
 
 impl<M: Machine> Shard<M> {
-    fn is_full(&self, listener: u16) -> bool {
+    /// Returns the limit that keeps a listener from accepting.
+    fn reached_limit(&mut self, listener: u16) -> Option<&'static str> {
         let held = self.connections.len() + self.handshakes;
-        if self.limits.listeners_of_nodes.is_empty() {
-            return held >= self.limits.connections_max;
+        let is_of_nodes = self.limits.listeners_of_nodes.contains(&listener);
+        if held
+            >= if is_of_nodes {
+                self.connections_room
+            } else {
+                self.room_for_clients()
+            }
+        {
+            return Some("the limit of open files");
         }
-        // Some of the room is for other nodes alone.
-        let kept = PLACES_FOR_NODES.min(self.connections_room / 10);
-        let room = self.connections_room - kept;
-        match self.limits.listeners_of_nodes.contains(&listener) {
-            true => held >= self.connections_room,
-            false => held >= self.limits.connections_max.min(room),
+        if !is_of_nodes && held >= self.limits.connections_max {
+            return Some("max.connections");
+        }
+        let broker = self.machine.as_broker()?;
+        self.accepted
+            .listeners
+            .reached(broker, (listener, is_of_nodes), self.clock.instant())
+    }
+
+    /// Some descriptors are for other nodes alone.
+    pub(super) fn room_for_clients(&self) -> usize {
+        match self.limits.listeners_of_nodes.is_empty() {
+            true => self.connections_room,
+            false => self.connections_room - PLACES_FOR_NODES.min(self.connections_room / 10),
+        }
+    }
+
+    fn count_accepted(&mut self, peer: SocketAddr, listener: u16) -> Permit {
+        let is_of_nodes = self.limits.listeners_of_nodes.contains(&listener);
+        self.accepted.addresses.add(peer.ip());
+        self.accepted
+            .listeners
+            .on_accepted((listener, is_of_nodes), self.clock.instant())
+    }
+
+    /// Closes the least recently used connections of an address that has most of the descriptors, once they have run out.
+    pub(super) fn free_descriptors(&mut self) {
+        let room = self.room_for_clients();
+        if self.connections.len() + self.handshakes < room {
+            return;
+        }
+        let Some((address, count)) = self
+            .accepted
+            .addresses
+            .busiest()
+            .filter(|it| it.1 > room / 2)
+        else {
+            return;
+        };
+        let own = self
+            .connections
+            .iter()
+            .filter(|(_, it)| it.origin == Origin::ClientListener && it.peer().ip() == address);
+        let mut own: Vec<_> = own.map(|(id, it)| (it.active, *id)).collect();
+        // Otherwise most are TLS handshakes, which time out.
+        if own.len() < count / 2 {
+            return;
+        }
+        own.sort_unstable();
+        own.truncate((count / 4).min(EVICTIONS_MAX));
+        tracing::warn!(%address, count, closed = own.len(), "one address has most connections at the limit of open files; set max.connections.per.ip");
+        for (_, id) in own {
+            self.drop_connection(id);
         }
     }
 
@@ -122,12 +202,14 @@ impl<M: Machine> Shard<M> {
         self.limits.connections_max = all.min(self.connections_room);
         self.limits.connections_per_address_max = per_address;
         if let Some(broker) = self.machine.as_broker() {
-            self.addresses.set_overrides(broker.connection_overrides());
+            self.accepted
+                .addresses
+                .set_overrides(broker.connection_overrides());
         }
     }
 
     pub(super) fn release_address(&mut self, peer: SocketAddr) {
-        self.addresses.remove(peer.ip());
+        self.accepted.addresses.remove(peer.ip());
     }
 
     fn refuse(&mut self, peer: SocketAddr) {
@@ -141,7 +223,8 @@ impl<M: Machine> Shard<M> {
         if self.limits.listeners_of_controllers.contains(&listener) {
             return true;
         }
-        self.addresses
+        self.accepted
+            .addresses
             .has_room(peer.ip(), self.limits.connections_per_address_max)
     }
 }
@@ -162,3 +245,8 @@ const PLACES_FOR_NODES: usize = 64;
 
 /// How long to wait when no connection can be taken.
 const WAIT: Duration = Duration::from_millis(50);
+
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Bounds one turn.
+const EVICTIONS_MAX: usize = 1_000;

@@ -28,6 +28,15 @@ impl Addresses {
         self.connections.get(&address).copied().unwrap_or(0) < limit
     }
 
+    /// Returns the address with the most connections, and their number.
+    pub(super) fn busiest(&self) -> Option<(IpAddr, usize)> {
+        let all = self
+            .connections
+            .iter()
+            .map(|(address, count)| (*address, *count));
+        all.max_by_key(|(address, count)| (*count, *address))
+    }
+
     pub(super) fn add(&mut self, address: IpAddr) {
         *self.connections.entry(address).or_default() += 1;
     }

@@ -12,7 +12,7 @@ use seedlog_core::{
     broker::Input,
     ids::ConnectionId,
     protocol::{FrameLimits, FrameStage},
-    storage::{FileId, Frame, StorageFault},
+    storage::Frame,
     time::Instant,
 };
 use tokio::{
@@ -57,8 +57,15 @@ pub(super) struct Connection {
     waker: Option<Waker>,
     /// When its socket last moved a byte.
     pub(super) active: Instant,
-    /// The machine dialled it; no answer may be larger.
-    answer_bytes_max: Option<usize>,
+    pub(super) origin: Origin,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    ClientListener,
+    NodeListener,
+    /// With the size of the largest response.
+    Dialled(usize),
 }
 
 /// What a connection's task does after its turn.
@@ -88,7 +95,7 @@ impl Connection {
             memory: 0,
             waker: None,
             active: now,
-            answer_bytes_max: None,
+            origin: Origin::ClientListener,
         }
     }
 
@@ -101,22 +108,17 @@ impl Connection {
     ) -> Self {
         Self {
             answered: true,
-            answer_bytes_max: Some(answer_bytes_max),
+            origin: Origin::Dialled(answer_bytes_max),
             ..Self::new(write, peer, now)
         }
     }
 
     pub(super) const fn is_dialled(&self) -> bool {
-        self.answer_bytes_max.is_some()
+        matches!(self.origin, Origin::Dialled(_))
     }
 
     pub(super) const fn peer(&self) -> SocketAddr {
         self.peer
-    }
-
-    /// Returns whether it holds memory for a frame whose rest is up to the peer.
-    pub(super) fn holds_up_others(&self) -> bool {
-        self.inbound.is_partial() && !self.short_of_memory && !self.paused
     }
 
     /// Has the task look at the connection again.
@@ -132,13 +134,13 @@ impl Connection {
     }
 
     const fn expected<'a>(&self, limits: &'a FrameLimits) -> Expected<'a> {
-        match self.answer_bytes_max {
-            Some(bytes_max) => Expected::Answers { bytes_max },
-            None if self.unauthenticated_since.is_some() => {
+        match self.origin {
+            Origin::Dialled(bytes_max) => Expected::Answers { bytes_max },
+            _ if self.unauthenticated_since.is_some() => {
                 Expected::Requests(limits, FrameStage::Unauthenticated)
             }
-            None if self.answered => Expected::Requests(limits, FrameStage::Established),
-            None => Expected::Requests(limits, FrameStage::First),
+            _ if self.answered => Expected::Requests(limits, FrameStage::Established),
+            _ => Expected::Requests(limits, FrameStage::First),
         }
     }
 
@@ -214,6 +216,11 @@ impl<M: Machine> Shard<M> {
                     frames += 1;
                     let may_produce =
                         connection.unauthenticated_since.is_none() && !id.is_dialled();
+                    if connection.inbound.memory() > READ_BYTES {
+                        // The next read, which would release the buffer, may be a long time away.
+                        connection.inbound.rest(&mut self.buffers, false);
+                        self.account(id);
+                    }
                     self.end_overdraft(id);
                     if let Some(bytes) = self.validation.admit(id, bytes, may_produce) {
                         self.feed_frame(id, bytes);
@@ -277,7 +284,7 @@ impl<M: Machine> Shard<M> {
         // Asked first, so that a connection with nothing to read needs no buffer.
         let has_input = connection.tls.as_deref().is_some_and(Tls::has_input);
         if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
-            let scarce = self.memory.partial_bytes > self.limits.partial_bytes_max / 2;
+            let scarce = self.memory.is_scarce(&self.limits);
             connection
                 .inbound
                 .rest(&mut self.buffers, scarce || is_unauthenticated);
@@ -290,7 +297,8 @@ impl<M: Machine> Shard<M> {
         let Some(connection) = self.connections.get_mut(&id) else {
             return Poll::Pending;
         };
-        let trusted = connection.answered;
+        let trusted = id.is_dialled()
+            || connection.answered && self.memory.may_preallocate(&self.limits, total);
         let mut room = connection
             .inbound
             .make_room(&mut self.buffers, total, trusted);
@@ -426,56 +434,6 @@ impl<M: Machine> Shard<M> {
                 self.carry_out();
             }
         }
-    }
-
-    /// Gives a connection up because bytes promised to it cannot be had: it would wait for them for ever.
-    pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
-        tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
-        if self.remove(id) {
-            let input = Input::Closed { connection: id };
-            self.machine.handle(self.now, input);
-        }
-        let input = Input::RangeUnreadable { file, fault };
-        self.machine.handle(self.now, input);
-    }
-
-    /// Notes that the peer is gone, or is not worth talking to.
-    pub(super) fn drop_connection(&mut self, id: ConnectionId) {
-        // Requests with acks=0 outlive their connection.
-        let (connection, frames) = (id, self.validation.remove(id));
-        if self.remove(id) {
-            for bytes in frames {
-                self.feed(Input::Frame { connection, bytes });
-            }
-            self.feed(Input::Closed { connection });
-        }
-    }
-
-    /// Ends a connection that the machine closed.
-    pub(super) fn remove_connection(&mut self, id: ConnectionId) {
-        self.remove(id);
-    }
-
-    /// Forgets a connection; `true` if the machine has not closed it itself.
-    fn remove(&mut self, id: ConnectionId) -> bool {
-        let Some(mut connection) = self.connections.remove(&id) else {
-            return false;
-        };
-        self.validation.remove(id);
-        self.memory.partial_bytes = self.memory.partial_bytes.saturating_sub(connection.memory);
-        if !connection.is_dialled() {
-            self.release_address(connection.peer);
-        }
-        if let Some(tls) = &mut connection.tls {
-            tls.close(connection.write.as_ref());
-        }
-        self.end_overdraft(id);
-        if connection.memory > 0 {
-            self.wake_short_of_memory();
-        }
-        // Its task sees that it is gone, and closes the socket by dropping the half that reads.
-        connection.wake();
-        !connection.closing
     }
 }
 

@@ -20,6 +20,8 @@ pub(super) struct Inbound {
     lent: usize,
     /// Whether the last frame needed a buffer of its own.
     was_large: bool,
+    /// The bytes received when the frame last made enough progress, and the sweeps since.
+    progress: (usize, u8),
 }
 
 /// What a connection may send.
@@ -72,6 +74,7 @@ impl Inbound {
             return Next::More { total };
         }
         self.was_large = total > READ_BYTES;
+        self.progress = (0, 0);
         let frame = match self.mapped.take() {
             Some(frame) => {
                 self.lent = 0;
@@ -85,7 +88,7 @@ impl Inbound {
     /// Makes room for the next read and returns how many bytes it may take.
     ///
     /// A frame that is larger than an ordinary buffer gets one of its own that holds it alone and ends with it. It grows only as
-    /// bytes arrive, unless the connection is `trusted`: a length is a claim, not a reason to set memory aside.
+    /// bytes arrive, unless its length is `trusted`: a length is a claim, not a reason to set memory aside.
     pub(super) fn make_room(
         &mut self,
         buffers: &mut Buffers,
@@ -160,9 +163,27 @@ impl Inbound {
         }
     }
 
-    /// Returns whether part of a frame has arrived.
-    pub(super) fn is_partial(&self) -> bool {
-        !self.received().is_empty()
+    /// Returns whether more of a large frame fits the memory that it already holds.
+    pub(super) fn has_room(&self) -> bool {
+        self.lent > READ_BYTES && self.received().len() < self.lent
+    }
+
+    /// Counts one sweep in which the peer could send. Returns whether the last few brought less than a tenth of its large frame.
+    pub(super) fn is_slow(&mut self) -> bool {
+        let prefix = self.received().first_chunk().copied().unwrap_or_default();
+        let (total, held) = (
+            u32::from_be_bytes(prefix) as usize + FRAME_PREFIX_BYTES,
+            self.received().len(),
+        );
+        if total <= READ_BYTES || held >= self.progress.0 + total / 10 {
+            self.reset_progress();
+        }
+        self.progress.1 = self.progress.1.saturating_add(1);
+        self.progress.1 > SLOW_SWEEPS
+    }
+
+    pub(super) fn reset_progress(&mut self) {
+        self.progress = (self.received().len(), 0);
     }
 
     /// Returns whether the request that is arriving is a Produce.
@@ -192,6 +213,8 @@ impl Inbound {
         self.mapped.as_ref().map_or(&self.buffer, AsRef::as_ref)
     }
 }
+
+const SLOW_SWEEPS: u8 = 3;
 
 /// Below this much room a buffer is exchanged for an empty one.
 const READ_BYTES_MIN: usize = 16 * 1024;

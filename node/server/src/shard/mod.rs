@@ -29,12 +29,14 @@ use crate::{
 mod accept;
 mod addresses;
 mod buffers;
+mod closing;
 mod connection;
 mod dial;
 mod glance;
 mod inbound;
 mod io_threads;
 mod limits;
+mod listener_limits;
 mod mapped;
 mod memory;
 mod monitoring;
@@ -146,7 +148,7 @@ pub fn serve<M: Machine + 'static>(
         },
         connections_room,
         connections: FxHashMap::default(),
-        addresses: addresses::Addresses::default(),
+        accepted: accept::Accepted::default(),
         security,
         handshakes: 0,
         tls_failures: Throttle::default(),
@@ -194,7 +196,7 @@ struct Shard<M> {
     /// How many connections there are descriptors for.
     connections_room: usize,
     connections: FxHashMap<ConnectionId, Connection>,
-    addresses: addresses::Addresses,
+    accepted: accept::Accepted,
     security: NodeSecurity,
     /// Accepted sockets that are still in their TLS handshake.
     handshakes: usize,

@@ -2,7 +2,10 @@
 
 use std::{cell::RefCell, rc::Rc};
 
-use seedlog_core::{broker::Input, recording::Call};
+use seedlog_core::{
+    broker::{Input, LimitUsage},
+    recording::Call,
+};
 
 use super::Shard;
 use crate::{
@@ -26,6 +29,9 @@ pub(super) async fn serve_queries<M: Machine>(shard: Rc<RefCell<Shard<M>>>) {
                         .is_some_and(|broker| broker.is_ready()),
                 );
             }
+            Query::InSync(response) => {
+                let _ = response.send(shard.machine.as_broker().is_some_and(|it| it.is_in_sync()));
+            }
             Query::Snapshot(response) => {
                 if let Some(snapshot) = shard.snapshot() {
                     let _ = response.send(snapshot);
@@ -47,6 +53,8 @@ impl<M: Machine> Shard<M> {
         self.monitor.tick(self.clock.instant(), |id| {
             self.connections.contains_key(&id)
         });
+        let usage = self.limit_usage();
+        self.monitor.check_usage(self.clock.instant(), &usage);
         if let Some(volume) = self.files.volume() {
             self.machine.update(Call::Volume(volume.size, volume.free));
         }
@@ -60,10 +68,25 @@ impl<M: Machine> Shard<M> {
         self.feed(Input::Timeout);
     }
 
+    fn limit_usage(&mut self) -> Vec<LimitUsage> {
+        let mut usage = self
+            .machine
+            .as_broker()
+            .map_or_else(Vec::new, |it| it.limit_usage());
+        usage.push(LimitUsage {
+            resource: "connections",
+            setting: "max.connections, or the limit of open files",
+            used: self.connections.len(),
+            limit: self.limits.connections_max.min(self.room_for_clients()),
+        });
+        usage
+    }
+
     fn snapshot(&mut self) -> Option<Snapshot> {
         Some(Snapshot {
             status: self.machine.as_broker()?.status()?,
             connections: self.connections.len(),
+            usage: self.limit_usage(),
             longest_turn: self.monitor.recorder.as_ref()?.longest_turn(),
             volume: self.files.volume(),
         })

@@ -259,6 +259,8 @@ async fn sweep<M: Machine>(shard: Shared<M>) {
         shard.files.close_unused();
         shard.tick_monitoring();
         shard.turn(Shard::drop_silent);
+        shard.turn(Shard::drop_slow_senders);
+        shard.turn(Shard::free_descriptors);
         shard.turn(Shard::drop_unauthenticated);
     }
 }
@@ -272,7 +274,7 @@ impl<M: Machine> Shard<M> {
 
     fn drop_silent(&mut self) {
         let idle_max = self.limits.idle_max.unwrap_or(Duration::MAX);
-        let short = !self.memory.short_of_memory.is_empty();
+
         let mut silent: Vec<ConnectionId> = self
             .connections
             .iter()
@@ -281,7 +283,6 @@ impl<M: Machine> Shard<M> {
                 // What the machine dialled is its own to close.
                 (silence > idle_max && !connection.is_dialled())
                     || (connection.closing && silence > LINGER)
-                    || (short && connection.holds_up_others() && silence > STALL)
             })
             .map(|(id, _)| *id)
             .collect();
@@ -307,9 +308,6 @@ const SHRINK_ROUNDS: u64 = 10;
 
 /// How long a connection that is closed may leave its last answer unread.
 const LINGER: Duration = Duration::from_secs(10);
-
-/// How long a frame may stop arriving while others wait for the memory that it holds.
-const STALL: Duration = Duration::from_secs(5);
 
 /// How long and how often to look whether the last answers have left.
 const DRAIN_STEPS: u32 = 200;

@@ -2,6 +2,7 @@
 
 mod configs;
 mod contexts;
+mod jks;
 mod legacy_keys;
 mod principal;
 mod stores;
@@ -12,6 +13,6 @@ mod verifier;
 pub use self::stream::is_rejection;
 pub(crate) use self::{
     contexts::{Acceptor, Connector, NodeSecurity},
-    stores::SETTINGS,
+    stores::{SETTINGS, own_subject},
     stream::{RECORDS_BYTES_MAX, Tls, rejection},
 };

@@ -99,7 +99,7 @@ fn replacement(java: &str, groups: usize) -> String {
     text
 }
 
-fn subject(certificate: &[u8]) -> Option<String> {
+pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let component = |name: &RelativeDistinguishedName<'_>| {
         Some(

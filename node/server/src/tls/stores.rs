@@ -1,4 +1,4 @@
-//! Key stores and trust stores, in PEM or PKCS#12. The content decides the format. Errors never quote it.
+//! Key stores and trust stores, in PEM, PKCS#12 or JKS. The content decides the format. Errors never quote it.
 
 use std::{collections::BTreeMap, fs::File, io::Read};
 
@@ -6,7 +6,11 @@ use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy, error::Error as 
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject};
 
-use super::{legacy_keys, trust::Trust};
+use super::{
+    jks::{Jks, JksError},
+    legacy_keys,
+    trust::Trust,
+};
 
 /// The settings that both sides of a connection read.
 pub(crate) const SETTINGS: [&str; 15] = [
@@ -41,6 +45,7 @@ pub(super) struct Sources {
 enum Store<'a> {
     Pem(&'a str),
     Pkcs12(KeyStore),
+    Jks(Jks<'a>),
 }
 
 impl Sources {
@@ -53,14 +58,13 @@ impl Sources {
             files: BTreeMap::new(),
         };
         for store in ["keystore", "truststore"] {
-            // Java opens PKCS#12 files under the default type JKS, so that type is no error in itself.
             let kind = sources.get(&format!("ssl.{store}.type")).unwrap_or("JKS");
             if !["PEM", "PKCS12", "JKS", "JCEKS"]
                 .iter()
                 .any(|known| known.eq_ignore_ascii_case(kind))
             {
                 return Err(format!(
-                    "ssl.{store}.type={kind} is not supported; use PEM or PKCS12"
+                    "ssl.{store}.type={kind} is not supported; use PEM, PKCS12 or JKS"
                 ));
             }
             let Some(path) = sources.get(&format!("ssl.{store}.location")) else {
@@ -101,6 +105,7 @@ impl Sources {
             (None, (None, None)) => return Ok(None),
             (None, (Some(chain), Some(key))) => (chain, key),
             (Some(Store::Pem(text)), (None, None)) => (text, text),
+            (Some(Store::Jks(store)), (None, None)) => return self.jks_identity(&store).map(Some),
             (Some(Store::Pkcs12(store)), (None, None)) => {
                 let (_, entry) = store.private_key_chain().ok_or("the key store has no private key with a certificate")?;
                 let chain = entry.certs().iter().map(|certificate| certificate.as_der().to_vec().into());
@@ -124,6 +129,7 @@ impl Sources {
             (None, Some(text)) | (Some(Store::Pem(text)), None) => {
                 certificates(text, "trust store")?
             }
+            (Some(Store::Jks(store)), None) => store.trusted(),
             (Some(Store::Pkcs12(store)), None) => self.trusted_entries(store)?,
             (Some(_), Some(_)) => {
                 return Err(
@@ -152,6 +158,31 @@ impl Sources {
             .collect())
     }
 
+    fn jks_identity(&self, store: &Jks<'_>) -> Result<Identity, String> {
+        let password = self
+            .get("ssl.key.password")
+            .or_else(|| self.get("ssl.keystore.password"));
+        store
+            .identity(password.unwrap_or(""))
+            .map_err(|error| self.jks_error("keystore", &error))
+    }
+
+    fn jks_error(&self, store: &str, error: &JksError) -> String {
+        let path = self.get(&format!("ssl.{store}.location")).unwrap_or("");
+        let quoted = path.replace('\'', r"'\''");
+        match error {
+            JksError::StorePassword => format!("ssl.{store}.password does not open {path}"),
+            JksError::KeyPassword => {
+                format!("ssl.key.password does not decrypt the private key in {path}")
+            }
+            JksError::NoKey => format!("{path} has no private key"),
+            JksError::Unreadable => format!(
+                "ssl.{store}.location: the file is malformed JKS, or JCEKS with keys; convert it with: \
+                 keytool -importkeystore -srckeystore '{quoted}' -destkeystore '{quoted}.p12' -deststoretype PKCS12"
+            ),
+        }
+    }
+
     fn open(&self, store: &str, policy: Pkcs12ImportPolicy) -> Result<Option<Store<'_>>, String> {
         let Some((bytes, path)) = self
             .files
@@ -160,12 +191,11 @@ impl Sources {
         else {
             return Ok(None);
         };
-        if let [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] = bytes[..] {
-            let quoted = path.replace('\'', r"'\''");
-            return Err(format!(
-                "ssl.{store}.location: JKS is not supported; convert the file with: \
-                 keytool -importkeystore -srckeystore '{quoted}' -destkeystore '{quoted}.p12' -deststoretype PKCS12"
-            ));
+        if Jks::has_magic(bytes) {
+            let opened = Jks::open(bytes, self.get(&format!("ssl.{store}.password")));
+            return Ok(Some(Store::Jks(
+                opened.map_err(|error| self.jks_error(store, &error))?,
+            )));
         }
         if let Ok(text) = str::from_utf8(bytes) {
             return Ok(Some(Store::Pem(text)));
@@ -177,10 +207,16 @@ impl Sources {
                 Err(format!("ssl.{store}.password does not open {path}"))
             }
             Err(error) => Err(format!(
-                "ssl.{store}.location: {path} is neither PEM nor readable PKCS#12: {error}"
+                "ssl.{store}.location: {path} is not PEM, JKS or readable PKCS#12: {error}"
             )),
         }
     }
+}
+
+/// Returns the subject of a client's certificate.
+pub(crate) fn own_subject<'a>(setting: impl Fn(&str) -> Option<&'a str>) -> Option<String> {
+    let (chain, _) = Sources::read(setting).ok()?.identity().ok()??;
+    super::principal::subject(chain.first()?)
 }
 
 /// Restores the line breaks around PEM boundaries, which a properties file or an environment variable loses.

@@ -131,6 +131,7 @@ impl State {
         let mut claims = json!({ "sub": client, "client_id": client, "iss": "tests", "aud": ["kafka"], "iat": now, "exp": now + self.lifetime_seconds });
         match client {
             "expired" => (claims["iat"], claims["exp"]) = ((now - 900).into(), (now - 600).into()),
+            "many-groups" => claims["groups"] = vec!["g".repeat(36); 3_200].into(),
             "foreign" => header["kid"] = "stranger".into(),
             "unsigned" => header["alg"] = "none".into(),
             "confused" => header["alg"] = "HS256".into(),

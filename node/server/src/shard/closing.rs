@@ -1,0 +1,62 @@
+//! Ends connections, and frees what they hold.
+
+use seedlog_core::{
+    broker::Input,
+    ids::ConnectionId,
+    storage::{FileId, StorageFault},
+};
+
+use super::Shard;
+use crate::machine::Machine;
+
+impl<M: Machine> Shard<M> {
+    /// Gives a connection up because bytes promised to it cannot be had: it would wait for them for ever.
+    pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
+        tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
+        if self.remove(id) {
+            let input = Input::Closed { connection: id };
+            self.machine.handle(self.now, input);
+        }
+        let input = Input::RangeUnreadable { file, fault };
+        self.machine.handle(self.now, input);
+    }
+
+    /// Notes that the peer is gone, or is not worth talking to.
+    pub(super) fn drop_connection(&mut self, id: ConnectionId) {
+        // Requests with acks=0 outlive their connection.
+        let (connection, frames) = (id, self.validation.remove(id));
+        if self.remove(id) {
+            for bytes in frames {
+                self.feed(Input::Frame { connection, bytes });
+            }
+            self.feed(Input::Closed { connection });
+        }
+    }
+
+    /// Ends a connection that the machine closed.
+    pub(super) fn remove_connection(&mut self, id: ConnectionId) {
+        self.remove(id);
+    }
+
+    /// Forgets a connection; `true` if the machine has not closed it itself.
+    fn remove(&mut self, id: ConnectionId) -> bool {
+        let Some(mut connection) = self.connections.remove(&id) else {
+            return false;
+        };
+        self.validation.remove(id);
+        self.memory.on_resized(id, connection.memory, 0);
+        if !connection.is_dialled() {
+            self.release_address(connection.peer());
+        }
+        if let Some(tls) = &mut connection.tls {
+            tls.close(connection.write.as_ref());
+        }
+        self.end_overdraft(id);
+        if connection.memory > 0 {
+            self.wake_short_of_memory();
+        }
+        // Its task sees that it is gone, and closes the socket by dropping the half that reads.
+        connection.wake();
+        !connection.closing
+    }
+}
