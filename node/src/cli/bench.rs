@@ -44,7 +44,11 @@ const PERCENTILES: [(&str, f64); 5] = [
 #[derive(Debug, clap::Args)]
 pub(super) struct BenchArgs {
     /// An existing topic; it keeps the records
-    topic: String,
+    #[arg(value_name = "TOPIC", required_unless_present = "topic")]
+    name: Option<String>,
+    /// The topic, as in Kafka's tools
+    #[arg(short, long, conflicts_with = "name")]
+    topic: Option<String>,
     /// Records per second [default: as many as the cluster takes]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
@@ -92,7 +96,8 @@ struct Run<'a> {
 }
 
 pub(super) async fn run(args: &BenchArgs) -> Result<(), CommandError> {
-    let topic = TopicName::new(&args.topic);
+    let name = args.name.as_ref().or(args.topic.as_ref());
+    let topic = TopicName::new(name.expect("one is required"));
     args.bootstrap.partitions(&topic, &[]).await?;
     let config = ProducerConfig {
         acks: args.acks,

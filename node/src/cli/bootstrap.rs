@@ -263,6 +263,33 @@ impl Bootstrap {
             .collect())
     }
 
+    pub(super) fn principal(&self) -> Option<String> {
+        self.command_config.clone().unwrap_or_default().principal()
+    }
+
+    /// Adds to an authorization error who lacks which operation, since the broker's response says neither.
+    pub(super) fn explain_denial(
+        &self,
+        error: impl std::fmt::Display,
+        topic_operation: &str,
+    ) -> String {
+        let text = error.to_string();
+        let needs = [
+            ("TOPIC_AUTHORIZATION_FAILED", topic_operation, "topic"),
+            ("GROUP_AUTHORIZATION_FAILED", "Read", "group"),
+            ("CLUSTER_AUTHORIZATION_FAILED", topic_operation, "topic"),
+        ];
+        let Some((_, operation, resource)) = needs.iter().find(|it| text.contains(it.0)) else {
+            return text;
+        };
+        let principal = self
+            .principal()
+            .unwrap_or_else(|| "the token's subject".to_owned());
+        format!(
+            "{text}; {principal} needs {operation} on the {resource}: see `seedlog acl add --help`"
+        )
+    }
+
     pub(super) fn unreachable(&self, last: Option<io::Error>) -> CommandError {
         CommandError::Unreachable {
             servers: self.bootstrap_server.text.clone(),
@@ -343,6 +370,18 @@ pub(super) struct Told {
     pub(super) answer: AdminAnswer,
     /// How often it may have been carried out before.
     pub(super) repeats: u32,
+}
+
+/// For a lookup that only improves a command's output, and needs a permission that the command does not.
+pub(super) fn unless_denied<T>(result: Result<T, CommandError>) -> Result<Option<T>, CommandError> {
+    match result {
+        Err(CommandError::Request(RequestError::Rejected(error)))
+            if error.code == ErrorCode::ClusterAuthorizationFailed =>
+        {
+            Ok(None)
+        }
+        other => other.map(Some),
+    }
 }
 
 pub(super) fn unexpected() -> CommandError {

@@ -11,6 +11,7 @@ use seedlog_core::{
 
 use super::{
     bootstrap::{Bootstrap, CommandError, unexpected},
+    group_config,
     listing::{Listing, print_listing},
     output::{complain, print},
     topic::setting,
@@ -19,12 +20,13 @@ use crate::config::read_text;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ConfigCommand {
-    /// Set configs for all brokers or for one, without a restart
+    /// Set configs for all brokers, for one, or for a group, without a restart
     #[command(after_help = "Examples:
   seedlog config set min.insync.replicas=2
-  seedlog config set --broker 1 --file keystore.properties")]
+  seedlog config set --broker 1 --file keystore.properties
+  seedlog config set --group workers share.auto.offset.reset=earliest")]
     Set {
-        /// A broker config
+        /// A broker or group config
         #[arg(value_name = "NAME=VALUE", required_unless_present = "file", value_parser = setting)]
         configs: Vec<(String, String)>,
         /// A properties file with further configs, such as passwords
@@ -37,7 +39,7 @@ pub(super) enum ConfigCommand {
     },
     /// Remove dynamic values
     Delete {
-        /// A broker config
+        /// A broker or group config
         #[arg(value_name = "NAME", required = true)]
         names: Vec<String>,
         #[command(flatten)]
@@ -50,7 +52,7 @@ pub(super) enum ConfigCommand {
         #[command(flatten)]
         scope: Scope,
         /// Include the configs that have their default value
-        #[arg(long, requires = "broker")]
+        #[arg(long, requires = "Scope")]
         all: bool,
         #[command(flatten)]
         listing: Listing,
@@ -62,6 +64,9 @@ pub(super) struct Scope {
     /// Only this broker
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     broker: Option<i32>,
+    /// A consumer group or share group, which need not exist yet
+    #[arg(short, long, conflicts_with = "broker")]
+    group: Option<String>,
 }
 
 impl Scope {
@@ -116,6 +121,9 @@ async fn alter(
     scope: &Scope,
     changes: Vec<(String, ConfigChange)>,
 ) -> Result<(), CommandError> {
+    if let Some(group) = &scope.group {
+        return group_config::alter(bootstrap, group, changes).await;
+    }
     // Brokers accept any name, which would hide a typo.
     for (name, _) in changes
         .iter()
@@ -145,6 +153,9 @@ async fn alter(
 }
 
 async fn list(listing: &Listing, scope: &Scope, all: bool) -> Result<(), CommandError> {
+    if let Some(group) = &scope.group {
+        return group_config::list(listing, group, all).await;
+    }
     let resources = vec![scope.resource()];
     let response = listing
         .bootstrap

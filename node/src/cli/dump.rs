@@ -6,15 +6,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use seedlog_core::batch::{
-    BatchIter, BatchView, CompressionType, HEADER_SIZE, Records, batch_size,
-    control::ControlRecordType,
+use seedlog_core::{
+    RecordField,
+    batch::{
+        BatchIter, BatchView, CompressionType, HEADER_SIZE, Records, batch_size,
+        control::ControlRecordType,
+    },
+    decode_internal_record,
 };
 use serde_json::{Value, json};
 
 use super::{
     bootstrap::CommandError,
-    json,
+    inputs, json,
     output::{complain, escaped},
 };
 
@@ -23,7 +27,7 @@ const BATCH_BYTES_MAX: usize = 256 << 20;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct DumpArgs {
-    /// A segment's .log file
+    /// A segment's .log file, or a partition's directory
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
     /// Print the records of each batch too
@@ -37,7 +41,17 @@ pub(super) struct DumpArgs {
 pub(super) fn run(args: &DumpArgs) -> Result<(), CommandError> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut problems = 0_u64;
+    let mut files = Vec::new();
     for path in &args.files {
+        match inputs::files(path, "log") {
+            Ok(found) => files.extend(found),
+            Err(error) => {
+                problems += 1;
+                complain(format_args!("{}: {error}", path.display()));
+            }
+        }
+    }
+    for path in &files {
         let mut report = |problem: &dyn std::fmt::Display| {
             problems += 1;
             complain(format_args!("{}: {problem}", path.display()));
@@ -64,6 +78,7 @@ fn dump(
     report: &mut impl FnMut(&dyn std::fmt::Display),
 ) -> io::Result<()> {
     let mut file = BufReader::new(File::open(path)?);
+    let topic = topic_of(path).unwrap_or_default();
     let (mut bytes, mut position) = (Vec::new(), 0);
     loop {
         bytes.clear();
@@ -84,7 +99,7 @@ fn dump(
         match crc {
             Err(fault) => report(&fault),
             Ok(()) if args.records => {
-                if let Err(problem) = write_records(args, out, &batch)? {
+                if let Err(problem) = write_records(args, out, &topic, &batch)? {
                     report(&format_args!("at position {position}: {problem}"));
                 }
             }
@@ -92,6 +107,31 @@ fn dump(
         }
         position = batch.end_position();
     }
+}
+
+fn topic_of(segment: &Path) -> Option<String> {
+    let segment = segment.canonicalize().ok()?;
+    let directory = segment.parent()?.file_name()?.to_str()?;
+    Some(directory.rsplit_once('-')?.0.to_owned())
+}
+
+/// Decodes a record of an internal topic.
+fn decoded(
+    topic: &str,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+) -> Option<Vec<(&'static str, Value)>> {
+    let fields = decode_internal_record(topic, key?, value)?
+        .into_iter()
+        .map(|(name, field)| match field {
+            RecordField::Number(number) => (name, number.into()),
+            RecordField::Text(text) => (name, text.into()),
+        });
+    Some(
+        fields
+            .chain(value.is_none().then(|| ("tombstone", true.into())))
+            .collect(),
+    )
 }
 
 fn batch_fields(batch: &BatchView<'_>, is_intact: bool) -> [(&'static str, Value); 14] {
@@ -121,6 +161,7 @@ fn batch_fields(batch: &BatchView<'_>, is_intact: bool) -> [(&'static str, Value
 fn write_records(
     args: &DumpArgs,
     out: &mut impl Write,
+    topic: &str,
     batch: &BatchView<'_>,
 ) -> io::Result<Result<(), String>> {
     let records = match Records::open(batch.bytes(), BATCH_BYTES_MAX) {
@@ -136,10 +177,13 @@ fn write_records(
             ("offset", record.offset.into()),
             ("timestamp", record.timestamp.into()),
         ];
+        let decoded = decoded(topic, record.key, record.value)
+            .filter(|_| !batch.header().attributes().is_control());
         match record.key.and_then(ControlRecordType::from_key) {
             Some(kind) if batch.header().attributes().is_control() => {
                 fields.push(("control", format!("{kind:?}").into()));
             }
+            _ if decoded.is_some() && !args.json => {}
             _ => fields.extend([
                 ("key", json::bytes(record.key)),
                 ("value", json::bytes(record.value)),
@@ -152,6 +196,7 @@ fn write_records(
                 ),
             ]),
         }
+        fields.extend(decoded.into_iter().flatten());
         write(args, out, "record", &fields)?;
     }
     Ok(Ok(()))

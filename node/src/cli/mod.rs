@@ -26,6 +26,8 @@ mod extended_session;
 mod features;
 mod frames;
 mod group;
+mod group_config;
+mod inputs;
 mod json;
 mod listing;
 mod output;
@@ -94,7 +96,7 @@ enum Command {
     /// Set, delete and list client quotas
     #[command(subcommand)]
     Quota(quota::QuotaCommand),
-    /// Set, delete and list broker configs
+    /// Set, delete and list the configs of brokers and groups
     #[command(subcommand)]
     Config(broker_config::ConfigCommand),
     /// Add, remove and list the voters of the controller quorum
@@ -138,7 +140,7 @@ enum Command {
   SEEDLOG_LOG=debug seedlog replay node-1-1769860800000.rec --until 12.5s
   seedlog replay node-1-1769860800000.rec --partition orders-0 --offset 42")]
     Replay(replay::ReplayArgs),
-    /// Print the batches of segment files; exits with status 1 if one is corrupt or incomplete
+    /// Print the batches of segment files or partition directories; exits with status 1 if one is corrupt or incomplete
     Dump(dump::DumpArgs),
     /// Produce random records, and report throughput and latency percentiles
     #[command(after_help = "Example:

@@ -1,14 +1,19 @@
 //! `seedlog quota`: set, delete and list client quotas.
 
 use clap::Subcommand;
-use seedlog_core::protocol::messages::{
-    AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
-    alter_client_quotas_request::{EntityData, EntryData, OpData},
+use seedlog_core::protocol::{
+    KafkaString,
+    messages::{
+        AlterClientQuotasRequestData, DescribeClientQuotasRequestData,
+        DescribeClientQuotasResponseData,
+        alter_client_quotas_request::{EntityData, EntryData, OpData},
+        describe_client_quotas_request::ComponentData,
+    },
 };
 use serde_json::Value;
 
 use super::{
-    bootstrap::{Bootstrap, CommandError},
+    bootstrap::{Bootstrap, CommandError, unless_denied},
     extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
@@ -28,6 +33,8 @@ pub(super) enum QuotaCommand {
         quotas: Vec<(String, f64)>,
         #[command(flatten)]
         entity: Entity,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
     },
     /// Remove quotas
     Delete {
@@ -36,9 +43,17 @@ pub(super) enum QuotaCommand {
         names: Vec<String>,
         #[command(flatten)]
         entity: Entity,
+        #[command(flatten)]
+        bootstrap: Bootstrap,
     },
-    /// List all quotas
-    List(Listing),
+    /// List all quotas, or those of a user or client id
+    #[command(mut_group("entity", |group| group.required(false)))]
+    List {
+        #[command(flatten)]
+        entity: Entity,
+        #[command(flatten)]
+        listing: Listing,
+    },
 }
 
 #[derive(Debug, clap::Args)]
@@ -56,8 +71,42 @@ pub(super) struct Entity {
     /// Each client id without a quota of its own
     #[arg(long, group = "entity", conflicts_with = "client_id")]
     default_client_id: bool,
-    #[command(flatten)]
-    bootstrap: Bootstrap,
+}
+
+impl Entity {
+    /// Returns each named entity type with its name; `None` is the default entity.
+    fn parts(&self) -> impl Iterator<Item = (KafkaString, Option<KafkaString>)> {
+        let parts = [
+            ("user", &self.user, self.default_user),
+            ("client-id", &self.client_id, self.default_client_id),
+        ];
+        let named = parts
+            .into_iter()
+            .filter(|(_, name, is_default)| name.is_some() || *is_default);
+        named.map(|(kind, name, _)| (wire(kind), name.as_deref().map(wire)))
+    }
+
+    /// With `is_strict`, omits the entities that have further parts.
+    async fn describe(
+        &self,
+        bootstrap: &Bootstrap,
+        is_strict: bool,
+    ) -> Result<DescribeClientQuotasResponseData, CommandError> {
+        let components = self.parts().map(|(entity_type, name)| ComponentData {
+            entity_type,
+            match_type: name.is_none().into(),
+            r#match: name,
+            ..Default::default()
+        });
+        let request = DescribeClientQuotasRequestData::default()
+            .with_components(components.collect())
+            .with_strict(is_strict);
+        ExtendedSession::new(bootstrap)?
+            .request(None, &request, |it| {
+                check(it.error_code, it.error_message.as_ref())
+            })
+            .await
+    }
 }
 
 fn quota(text: &str) -> Result<(String, f64), &'static str> {
@@ -70,59 +119,63 @@ fn quota(text: &str) -> Result<(String, f64), &'static str> {
 pub(super) async fn run(command: &QuotaCommand) -> Result<(), CommandError> {
     let change = |name: &str| OpData::default().with_key(wire(name));
     match command {
-        QuotaCommand::Set { quotas, entity } => {
+        QuotaCommand::Set {
+            quotas,
+            entity,
+            bootstrap,
+        } => {
             let changes = quotas
                 .iter()
                 .map(|(name, value)| change(name).with_value(*value));
-            alter(entity, changes.collect()).await
+            alter(bootstrap, entity, changes.collect()).await?;
         }
-        QuotaCommand::Delete { names, entity } => {
-            alter(
-                entity,
-                names
-                    .iter()
-                    .map(|name| change(name).with_remove(true))
-                    .collect(),
-            )
-            .await
+        QuotaCommand::Delete {
+            names,
+            entity,
+            bootstrap,
+        } => {
+            let before = unless_denied(entity.describe(bootstrap, true).await)?;
+            // Sent in any case, since that broker's view may be stale.
+            let changes = names.iter().map(|name| change(name).with_remove(true));
+            alter(bootstrap, entity, changes.collect()).await?;
+            let mut quotas = before
+                .iter()
+                .flat_map(|it| it.entries.iter().flatten())
+                .flat_map(|it| &it.values);
+            if before.is_some() && !quotas.any(|it| names.contains(&it.key.to_string())) {
+                return Ok(print("No such quota was set.")?);
+            }
         }
-        QuotaCommand::List(listing) => list(listing).await,
+        QuotaCommand::List { entity, listing } => return list(listing, entity).await,
     }
+    Ok(print("Altered the quotas.")?)
 }
 
-async fn alter(entity: &Entity, changes: Vec<OpData>) -> Result<(), CommandError> {
-    let parts = [
-        ("user", &entity.user, entity.default_user),
-        ("client-id", &entity.client_id, entity.default_client_id),
-    ];
-    let parts = parts
-        .into_iter()
-        .filter(|(_, name, is_default)| name.is_some() || *is_default);
-    let parts = parts.map(|(kind, name, _)| {
+async fn alter(
+    bootstrap: &Bootstrap,
+    entity: &Entity,
+    changes: Vec<OpData>,
+) -> Result<(), CommandError> {
+    let parts = entity.parts().map(|(kind, name)| {
         EntityData::default()
-            .with_entity_type(wire(kind))
-            .with_entity_name(name.as_deref().map(wire))
+            .with_entity_type(kind)
+            .with_entity_name(name)
     });
     let entry = EntryData::default()
         .with_entity(parts.collect())
         .with_ops(changes);
     let request = AlterClientQuotasRequestData::default().with_entries(vec![entry]);
-    ExtendedSession::new(&entity.bootstrap)?
+    ExtendedSession::new(bootstrap)?
         .request(None, &request, |response| {
             let mut entries = response.entries.iter();
             entries.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
         })
         .await?;
-    Ok(print("Altered the quotas.")?)
+    Ok(())
 }
 
-async fn list(listing: &Listing) -> Result<(), CommandError> {
-    let request = DescribeClientQuotasRequestData::default();
-    let response = ExtendedSession::new(&listing.bootstrap)?
-        .request(None, &request, |it| {
-            check(it.error_code, it.error_message.as_ref())
-        })
-        .await?;
+async fn list(listing: &Listing, entity: &Entity) -> Result<(), CommandError> {
+    let response = entity.describe(&listing.bootstrap, false).await?;
     let mut rows: Vec<[Value; 5]> = Vec::new();
     for entry in response.entries.iter().flatten() {
         let part = |kind: &str| {

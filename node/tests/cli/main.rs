@@ -5,12 +5,14 @@
     reason = "what these helpers cannot get is the failure of the test that asked"
 )]
 
+mod access;
 mod application_test;
 mod conveniences;
 mod failover;
 mod faults;
 mod groups;
 mod healing;
+mod inspection;
 mod running;
 mod scripting;
 mod share_groups;
@@ -37,8 +39,12 @@ struct Broker {
 
 impl Broker {
     fn start() -> Self {
+        Self::with(&[])
+    }
+
+    fn with(arguments: &[&str]) -> Self {
         let data = temp_dir();
-        let process = Process::dev(data.path(), &[], Stdio::null());
+        let process = Process::dev(data.path(), arguments, Stdio::null());
         Self {
             address: process.address().to_string(),
             _process: process,
@@ -51,6 +57,16 @@ impl Broker {
         let output = run(&self.address, line, input);
         assert!(output.status.success(), "{line}: {}", errors(&output));
         String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// Runs a command that must exit with `status`, and print `text` to standard error.
+    #[track_caller]
+    fn reports(&self, line: &str, status: i32, text: &str) {
+        let output = run(&self.address, line, b"x\n");
+        assert!(
+            output.status.code() == Some(status) && errors(&output).contains(text),
+            "{line}: {output:?}"
+        );
     }
 
     /// Runs a command that must fail; returns its code and what it complained about.
@@ -292,6 +308,12 @@ fn new_cluster_has_every_feature_at_its_highest_level() {
     let broker = Broker::start();
     let table = broker.ok("cluster features", b"");
     assert!(groups::column(&table, "FEATURE").contains(&"seedlog.metadata.version"));
+    assert!(table.lines().any(|it| it.split_whitespace().eq([
+        "1",
+        "metadata.version",
+        "30-30",
+        "30"
+    ])));
     for (supported, finalized) in groups::column(&table, "SUPPORTED")
         .iter()
         .zip(groups::column(&table, "FINALIZED"))

@@ -21,6 +21,7 @@ use super::{ConsumeArgs, INTERRUPTED, format::Format, report_fault, unread, writ
 use crate::{
     cli::{
         bootstrap::{CommandError, retriable},
+        group::Queries,
         output::complain,
         troubles::Troubles,
     },
@@ -67,6 +68,7 @@ pub(super) async fn run(
         phase: Phase::Starting,
         progress_at: Instant::now(),
         failed_commits: BTreeSet::new(),
+        is_incompatible: false,
     };
     let mut signals = Signals::new()?;
     let result = tokio::select! {
@@ -79,6 +81,9 @@ pub(super) async fn run(
         status = signals.repeated() => return Ok(status),
     };
     args.summarize(member.writer.written);
+    if member.is_incompatible && Queries::new(&args.bootstrap)?.is_share_group(group).await {
+        return Err(member.error("it is a share group; read it with --share-group"));
+    }
     result.and_then(|status| closed.map(|()| status))
 }
 
@@ -134,6 +139,8 @@ struct Member<'a> {
     progress_at: Instant,
     /// The partitions whose latest commit failed.
     failed_commits: BTreeSet<TopicPartition>,
+    /// The group rejected this member's protocol.
+    is_incompatible: bool,
 }
 
 impl Member<'_> {
@@ -258,6 +265,7 @@ impl Member<'_> {
                 self.failed_commits.extend(offsets.into_keys());
             }
             GroupEvent::Failed(error) => {
+                self.is_incompatible = matches!(&error, RequestError::Rejected(it) if it.code == ErrorCode::InconsistentGroupProtocol);
                 let advice = advice(&error);
                 return Err(self.error(&format!("{error}{advice}")));
             }

@@ -187,7 +187,7 @@ pub(super) fn run(args: &ConsumeArgs) -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            complain(error);
+            complain(args.bootstrap.explain_denial(error, "Read"));
             ExitCode::FAILURE
         }
     }

@@ -29,7 +29,7 @@ use super::{ConsumeArgs, member::Signals};
 use crate::cli::{
     bootstrap::{CommandError, Session, unexpected},
     extended_session::{ExtendedSession, check, wire},
-    output::complain,
+    output::{complain, remark},
 };
 
 const ACCEPT: i8 = 1;
@@ -39,6 +39,9 @@ const RECORD_LIMIT: i8 = 1;
 const FINAL_EPOCH: i32 = -1;
 const RECORDS_MAX: u64 = 500;
 const BYTES_MAX: i32 = 8 << 20;
+const HINT_AFTER: Duration = Duration::from_secs(1);
+const START_HINT: &str = "waiting for new records; a new share group starts at the end (share.auto.offset.reset), \
+    and `seedlog group reset-offsets --share --to-earliest` moves it";
 const BACKOFF: Duration = Duration::from_millis(100);
 
 type Partition = (Uuid, i32);
@@ -119,6 +122,7 @@ impl Member<'_> {
     async fn read(&mut self, mut signals: Signals) -> Result<ExitCode, CommandError> {
         let mut progress = (self.written, Instant::now());
         let mut has_joined = false;
+        let mut may_explain = !self.args.format.is_quiet();
         while self.remaining() > 0 {
             let round = self.round().await;
             has_joined |= self.epoch > 0;
@@ -132,6 +136,13 @@ impl Member<'_> {
             };
             let is_late = timeout_ms
                 .is_some_and(|timeout| progress.1.elapsed() >= Duration::from_millis(timeout));
+            let is_idle = matches!(round, Ok(true)) && self.written == 0;
+            if is_idle
+                && (is_late || progress.1.elapsed() > HINT_AFTER)
+                && std::mem::take(&mut may_explain)
+            {
+                remark(START_HINT);
+            }
             let pause = match round {
                 Err(error) if is_late || !is_transient(&error) => return Err(self.explain(error)),
                 Ok(false) if is_late => return Err(self.error(

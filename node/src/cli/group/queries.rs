@@ -63,6 +63,14 @@ impl<'a> Queries<'a> {
         }
     }
 
+    pub(in crate::cli) async fn is_share_group(&mut self, group: &str) -> bool {
+        let group = group.to_owned();
+        self.coordinators
+            .call(AdminRequest::DescribeShareGroup { group })
+            .await
+            .is_ok()
+    }
+
     pub(super) async fn share_offsets(
         &mut self,
         group: &str,

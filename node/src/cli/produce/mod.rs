@@ -109,7 +109,7 @@ pub(super) fn run(args: &ProduceArgs) -> ExitCode {
     match block_on(produce(args)) {
         Ok(code) => code,
         Err(error) => {
-            complain(error);
+            complain(args.bootstrap.explain_denial(error, "Write"));
             ExitCode::FAILURE
         }
     }
@@ -119,7 +119,7 @@ pub(super) fn run(args: &ProduceArgs) -> ExitCode {
 struct Work<'a> {
     args: &'a ProduceArgs,
     driver: Driver<Producer>,
-    progress: Progress,
+    progress: Progress<'a>,
     topic: TopicName,
     headers: Vec<Header>,
     next: u64,
@@ -154,7 +154,7 @@ async fn produce(args: &ProduceArgs) -> Result<ExitCode, CommandError> {
         driver: args
             .bootstrap
             .driver(producer, ClientConfig::CONTROL_BYTES_MAX),
-        progress: Progress::new(args.quiet),
+        progress: Progress::new(args.quiet, &args.bootstrap),
         topic: TopicName::new(
             args.name
                 .as_ref()

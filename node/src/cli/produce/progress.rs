@@ -11,13 +11,15 @@ use seedlog_core::{
 };
 
 use crate::cli::{
+    bootstrap::Bootstrap,
     output::{complain, records, remark},
     troubles::Troubles,
 };
 
 /// Counts, and what was said already.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(super) struct Progress<'a> {
+    bootstrap: &'a Bootstrap,
     quiet: bool,
     lively: bool,
     started: Instant,
@@ -31,9 +33,10 @@ pub(super) struct Progress {
     troubles: Troubles,
 }
 
-impl Progress {
-    pub(super) fn new(quiet: bool) -> Self {
+impl<'a> Progress<'a> {
+    pub(super) fn new(quiet: bool, bootstrap: &'a Bootstrap) -> Self {
         Self {
+            bootstrap,
             quiet,
             lively: !quiet && io::stderr().is_terminal(),
             started: Instant::now(),
@@ -109,9 +112,8 @@ impl Progress {
             let at = partition.map_or_else(String::new, |at| format!(" for {at}"));
             let said = report.message.as_ref();
             let said = said.map_or_else(String::new, |text| format!(": {text}"));
-            complain(format_args!(
-                "lines {first} to {last}{at} {what}: {why}{said}"
-            ));
+            let line = format!("lines {first} to {last}{at} {what}: {why}{said}");
+            complain(self.bootstrap.explain_denial(line, "Write"));
         }
         if self.told == COMPLAINTS_MAX {
             complain("further errors are only counted");

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::SocketAddr,
     rc::Rc,
 };
 
@@ -32,6 +33,8 @@ pub(super) enum Content {
     Response(Rc<Request>, Bytes),
     /// The size of a frame that is neither, such as a bare SASL token.
     Unknown(usize),
+    /// No frame: a client has connected from this address.
+    Connected(SocketAddr),
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +48,18 @@ impl Exchanges {
             }
             Call::Prevalidated(_, connection, request) => {
                 return Some(self.on_frame(*connection, true, request.frame()));
+            }
+            Call::Input(
+                _,
+                Input::Connected {
+                    connection, peer, ..
+                },
+            ) => {
+                return Some(Message {
+                    connection: *connection,
+                    is_inbound: true,
+                    content: Content::Connected(*peer),
+                });
             }
             Call::Input(_, Input::Closed { connection }) => drop(self.0.remove(connection)),
             _ => {}

@@ -1,6 +1,9 @@
 //! Follows one offset of a partition through a node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+};
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -22,6 +25,7 @@ use super::{
     Moment,
     exchanges::{Content, Message},
     requests::connection,
+    share,
 };
 
 const LINES_MAX: usize = 10_000;
@@ -34,6 +38,8 @@ pub(super) struct Follower {
     last: Option<PartitionProbe>,
     consumers: BTreeMap<ConnectionId, Consumer>,
     groups: BTreeSet<String>,
+    addresses: BTreeMap<ConnectionId, SocketAddr>,
+    has_had_replica: bool,
     lines: Vec<(Moment, String)>,
 }
 
@@ -52,6 +58,8 @@ impl Follower {
             last: None,
             consumers: BTreeMap::new(),
             groups: BTreeSet::new(),
+            addresses: BTreeMap::new(),
+            has_had_replica: false,
             lines: Vec::new(),
         }
     }
@@ -66,6 +74,7 @@ impl Follower {
         let mut partitions = broker.probe().partitions.into_iter();
         let now =
             partitions.find(|it| it.name == self.partition && it.state != PartitionState::Deleted);
+        self.has_had_replica |= now.is_some();
         if self
             .last
             .take_if(|last| now.as_ref().is_none_or(|now| now.topic_id != last.topic_id))
@@ -171,11 +180,17 @@ impl Follower {
             Content::Request(request) => (request, None),
             Content::Response(request, frame) => (request, Some(frame)),
             Content::Unknown(_) => return,
+            Content::Connected(peer) => {
+                return self.addresses.extend([(message.connection, *peer)]);
+            }
         };
         let client = format!(
-            "{:?} on {}",
+            "{:?} on {}{}",
             request.header.client_id,
-            connection(message.connection)
+            connection(message.connection),
+            self.addresses
+                .get(&message.connection)
+                .map_or_else(String::new, |it| format!(" from {it}"))
         );
         let (id, version) = (message.connection, request.header.version);
         let line = match (&request.body, response) {
@@ -203,6 +218,14 @@ impl Follower {
                     ));
                 }
                 None
+            }
+            (RequestBody::ShareFetch(_) | RequestBody::ShareAcknowledge(_), Some(frame)) => {
+                let is_followed = |id, index| {
+                    index == self.partition.partition
+                        && self.is_topic(&KafkaString::default(), id, broker)
+                };
+                let steps = share::steps(request, frame, is_followed, self.offset);
+                steps.map(|line| format!("{line}, by {client}"))
             }
             (_, Some(frame)) => self
                 .commit(request, frame, broker)
@@ -348,6 +371,16 @@ impl Follower {
         let is_first =
             error == 0 && offset > self.offset && self.groups.insert(group.as_str().to_owned());
         is_first.then(|| format!("group {:?} committed offset {offset}{how}", group.as_str()))
+    }
+
+    pub(super) fn knows_partition(&self, broker: &Broker) -> bool {
+        let mut topics = broker.status().into_iter().flat_map(|it| it.topics);
+        self.has_had_replica
+            || !self.lines.is_empty()
+            || topics.any(|(topic, _)| {
+                *topic.name() == self.partition.topic
+                    && topic.partition(self.partition.partition).is_some()
+            })
     }
 
     pub(super) fn finish(mut self) -> Vec<String> {

@@ -3,13 +3,14 @@
 mod exchanges;
 mod follow;
 mod requests;
+mod share;
 mod state;
 
 use std::{
     fmt,
     fs::File,
     io,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
     sync::atomic::{AtomicI64, Ordering},
     time::Duration,
@@ -24,6 +25,7 @@ use seedlog_core::{
 
 use self::{exchanges::Exchanges, follow::Follower};
 use super::{
+    inputs,
     output::{complain, print, remark},
     times,
 };
@@ -37,8 +39,9 @@ static WALL_TIME: AtomicI64 = AtomicI64::new(0);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ReplayArgs {
-    /// The recording
-    file: PathBuf,
+    /// Recordings, or directories of them
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
     /// Stop after an input number, seconds since the start (12.5s) or an ISO 8601 time, and print partitions, groups and quorum
     #[arg(long, value_name = "TIME|INPUT", value_parser = until)]
     until: Option<Until>,
@@ -117,28 +120,57 @@ pub(super) fn run(args: &ReplayArgs) -> ExitCode {
     logging::start_with_clock(|out| {
         out.write_str(&times::format(WALL_TIME.load(Ordering::Relaxed)))
     });
-    let Err(failure) = replay(args) else {
-        return ExitCode::SUCCESS;
-    };
-    complain(format_args!("{}: {failure}", args.file.display()));
-    ExitCode::from(
-        if matches!(
-            failure,
-            Failure::Differs(_) | Failure::Read(ReadError::Corrupt(_))
-        ) {
-            1
+    let (mut status, mut knows_partition, mut files) = (0, false, Vec::new());
+    for path in &args.files {
+        match inputs::files(path, "rec") {
+            Ok(found) => files.extend(found),
+            Err(error) => {
+                complain(format_args!("{}: {error}", path.display()));
+                status = 2;
+            }
+        }
+    }
+    for file in &files {
+        let title = if files.len() > 1 {
+            print(format_args!("{}:", file.display()))
         } else {
-            2
-        },
-    )
+            Ok(())
+        };
+        match title
+            .map_err(Failure::from)
+            .and_then(|()| replay(args, file))
+        {
+            Ok(knows) => knows_partition |= knows,
+            Err(failure) => {
+                complain(format_args!("{}: {failure}", file.display()));
+                let differs = matches!(
+                    failure,
+                    Failure::Differs(_) | Failure::Read(ReadError::Corrupt(_))
+                );
+                status = status.max(if differs { 1 } else { 2 });
+            }
+        }
+    }
+    if let Some(partition) = args
+        .partition
+        .as_ref()
+        .filter(|_| status == 0 && !knows_partition)
+    {
+        complain(format_args!(
+            "partition {partition} does not exist in what was replayed"
+        ));
+        status = 2;
+    }
+    ExitCode::from(status)
 }
 
 fn corrupt(what: &str) -> Failure {
     ReadError::Corrupt(what.to_owned()).into()
 }
 
-fn replay(args: &ReplayArgs) -> Result<(), Failure> {
-    let mut reader = Reader::new(File::open(&args.file).map_err(ReadError::Io)?)?;
+/// Returns whether the partition to follow existed.
+fn replay(args: &ReplayArgs, file: &Path) -> Result<bool, Failure> {
+    let mut reader = Reader::new(File::open(file).map_err(ReadError::Io)?)?;
     let (build, config, identity, start) = match (reader.next_entry()?, reader.next_entry()?) {
         (Some(Entry::Build(build)), Some(Entry::Start(config, identity, start))) => {
             (build, config, identity, start)
@@ -161,11 +193,9 @@ fn replay(args: &ReplayArgs) -> Result<(), Failure> {
     let broker = match panics::catch(|| Broker::new(*config, identity, start)) {
         Ok(broker) => broker,
         Err(location) => {
-            return Ok(print(compare_panic(
-                Moment::default(),
-                &location,
-                reader.next_entry()?,
-            )?)?);
+            let recorded = reader.next_entry()?;
+            print(compare_panic(Moment::default(), &location, recorded)?)?;
+            return Ok(false);
         }
     };
     let follower = args
@@ -189,13 +219,19 @@ fn replay(args: &ReplayArgs) -> Result<(), Failure> {
     if args.until.is_some() && !replay.has_panicked {
         state::print_state(&replay.broker)?;
     }
+    let knows_partition = replay.has_panicked
+        || replay
+            .follower
+            .as_ref()
+            .is_some_and(|it| it.knows_partition(&replay.broker));
     replay
         .follower
         .map(Follower::finish)
         .into_iter()
         .flatten()
         .try_for_each(print)?;
-    Ok(print(verdict?)?)
+    print(verdict?)?;
+    Ok(knows_partition)
 }
 
 fn compare_panic(

@@ -40,6 +40,7 @@ pub(super) fn line(message: &Message) -> String {
                 response.map_or_else(|_| "[undecodable]".to_owned(), |it| body(api, &it))
             )
         }
+        Content::Connected(peer) => format!("connected from {peer}"),
         Content::Unknown(len) => format!("an undecodable frame of {len} bytes"),
     };
     format!("{direction} {}: {content}", connection(message.connection))

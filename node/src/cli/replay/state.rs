@@ -55,6 +55,17 @@ pub(super) fn print_state(broker: &Broker) -> io::Result<()> {
     if status.groups_omitted > 0 {
         print(format_args!("and {} more groups", status.groups_omitted))?;
     }
+    if !status.shares.partitions.is_empty() {
+        print("")?;
+        let rows = status.shares.partitions.iter().map(|it| {
+            [
+                it.group.to_string(),
+                it.partition.to_string(),
+                it.start_offset.to_string(),
+            ]
+        });
+        print_table(["SHARE-GROUP", "PARTITION", "START-OFFSET"], rows)?;
+    }
     print("")
 }
 

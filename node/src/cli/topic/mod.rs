@@ -290,7 +290,7 @@ async fn describe(args: &DescribeArgs) -> Result<bool, CommandError> {
         &cluster,
         &configs,
         extents.as_ref(),
-        args.json,
+        args,
     )
 }
 
@@ -299,7 +299,7 @@ fn write_described(
     cluster: &Cluster,
     configs: &BTreeMap<ConfigResource, Result<Vec<ConfigEntry>, ApiError>>,
     extents: Option<&Extents>,
-    is_json: bool,
+    args: &DescribeArgs,
 ) -> Result<bool, CommandError> {
     let mut documents = Vec::new();
     let mut all = true;
@@ -315,12 +315,12 @@ fn write_described(
                     let topic = name.clone();
                     complain(CommandError::NoTopic { topic });
                 }
-                _ => complain(error),
+                _ => complain(args.bootstrap.explain_denial(error, "Describe")),
             }
             continue;
         }
         let configs = configs.get(&ConfigResource::Topic(name.clone()));
-        if is_json {
+        if args.json {
             let configs = configs.and_then(|result| result.as_ref().ok());
             let mut document = json::described_topic(name, topic, configs);
             for (at, index) in topic.partitions.keys().enumerate() {
@@ -342,7 +342,7 @@ fn write_described(
         };
         write_topic(out, name, topic, &escaped(own), extents)?;
     }
-    if is_json {
+    if args.json {
         json::print(documents)?;
     }
     Ok(all)

@@ -1,5 +1,7 @@
 //! `seedlog acl`: add, remove and list ACLs.
 
+mod checks;
+
 use std::collections::BTreeSet;
 
 use clap::{Subcommand, ValueEnum};
@@ -9,7 +11,7 @@ use seedlog_core::protocol::messages::{
 };
 
 use super::{
-    bootstrap::{Bootstrap, CommandError},
+    bootstrap::{Bootstrap, CommandError, unless_denied},
     extended_session::{ExtendedSession, check, wire},
     listing::{Listing, print_listing},
     output::print,
@@ -29,6 +31,8 @@ const RESOURCES: &[&str] = &[
     "delegation-token",
     "user",
 ];
+const CLUSTER_NAME: &str = "kafka-cluster";
+const MATCH: i8 = 2;
 const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const PATTERNS: &[&str] = &["match", "literal", "prefixed"];
@@ -42,9 +46,22 @@ pub(super) enum AclCommand {
     #[command(after_help = "Examples:
   seedlog acl add alice --producer --consumer --topic shop. --group shop. --prefixed
   seedlog acl add bob --deny --operation delete --topic '*'")]
-    Add(ChangeArgs),
+    Add {
+        #[command(flatten)]
+        change: ChangeArgs,
+        /// Add the first ACL of the cluster even if it locks you out
+        #[arg(long)]
+        force: bool,
+    },
     /// Remove the ACLs that `add` creates from the same options; fails if there are none
-    Remove(ChangeArgs),
+    Remove {
+        #[command(flatten)]
+        change: ChangeArgs,
+        /// Remove every ACL of the principal
+        #[arg(long, groups = ["resource", "rights"])]
+        #[arg(conflicts_with_all = ["topics", "groups", "transactional_ids", "cluster", "prefixed", "operations", "deny", "host", "producer", "consumer"])]
+        all: bool,
+    },
     /// List ACLs
     List(ListArgs),
 }
@@ -119,6 +136,18 @@ pub(super) struct ListArgs {
     /// Only the ACLs of this user or principal
     #[arg(value_parser = principal)]
     principal: Option<String>,
+    /// Only the ACLs that apply to this topic, including prefixes and *
+    #[arg(short, long, group = "resource")]
+    topic: Option<String>,
+    /// The same for a group
+    #[arg(short, long, group = "resource")]
+    group: Option<String>,
+    /// The same for a transactional id
+    #[arg(long, value_name = "ID", group = "resource")]
+    transactional_id: Option<String>,
+    /// Only the ACLs of the cluster
+    #[arg(long, group = "resource")]
+    cluster: bool,
     #[command(flatten)]
     listing: Listing,
 }
@@ -128,6 +157,7 @@ fn principal(text: &str) -> Result<String, &'static str> {
         "" => Err("expected a user name"),
         // The name of a service account often has colons.
         _ if text.starts_with("User:") || text.starts_with("Group:") => Ok(text.to_owned()),
+
         _ => Ok(format!("User:{text}")),
     }
 }
@@ -164,7 +194,7 @@ impl ChangeArgs {
     fn acls(&self) -> Result<Vec<AclCreation>, CommandError> {
         use Operation::{Create, Describe, Read, Write};
         type Implied = &'static [Operation];
-        let cluster = Vec::from_iter(self.cluster.then(|| "kafka-cluster".to_owned()));
+        let cluster = Vec::from_iter(self.cluster.then(|| CLUSTER_NAME.to_owned()));
         let resources: [(i8, &[String], Implied, Implied); 4] = [
             (
                 TOPIC,
@@ -218,34 +248,92 @@ impl ChangeArgs {
 
 pub(super) async fn run(command: &AclCommand) -> Result<(), CommandError> {
     match command {
-        AclCommand::Add(args) => add(args).await,
-        AclCommand::Remove(args) => remove(args).await,
+        AclCommand::Add { change, force } => add(change, *force).await,
+        AclCommand::Remove { change, all } => remove(change, *all).await,
         AclCommand::List(args) => list(args).await,
     }
 }
 
-async fn add(args: &ChangeArgs) -> Result<(), CommandError> {
-    if args.host != "*" && args.host.parse::<std::net::IpAddr>().is_err() {
-        return Err(CommandError::Said(
-            "--host must be an IP address or *; a name would never match".into(),
-        ));
+/// Returns the stored ACLs, optionally only those of a principal or those that apply to a resource.
+async fn find(
+    session: &mut ExtendedSession<'_>,
+    principal: Option<&str>,
+    resource: Option<(i8, &str)>,
+) -> Result<Vec<AclCreation>, CommandError> {
+    let request = DescribeAclsRequestData {
+        resource_type_filter: resource.map_or(ANY, |it| it.0),
+        resource_name_filter: resource.map(|it| wire(it.1)),
+        pattern_type_filter: resource.map_or(ANY, |_| MATCH),
+        principal_filter: principal.map(wire),
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+        ..DescribeAclsRequestData::default()
+    };
+    let response = session
+        .request(None, &request, |it| {
+            check(it.error_code, it.error_message.as_ref())
+        })
+        .await?;
+    let mut acls = Vec::new();
+    for resource in response.resources {
+        acls.extend(resource.acls.into_iter().map(|acl| AclCreation {
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name.clone(),
+            resource_pattern_type: resource.pattern_type,
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+            ..AclCreation::default()
+        }));
     }
+    Ok(acls)
+}
+
+async fn add(args: &ChangeArgs, is_forced: bool) -> Result<(), CommandError> {
     let request = CreateAclsRequestData::default().with_creations(args.acls()?);
-    ExtendedSession::new(&args.bootstrap)?
+    checks::effective(args, &request.creations).map_err(|it| CommandError::Said(it.into()))?;
+    let mut session = ExtendedSession::new(&args.bootstrap)?;
+    let existing = unless_denied(find(&mut session, Some(&args.principal), None).await)?;
+    if args.cluster
+        && !is_forced
+        && existing.is_some()
+        && find(&mut session, None, Some((CLUSTER, CLUSTER_NAME)))
+            .await?
+            .is_empty()
+    {
+        checks::keeps_access(args).await?;
+    }
+    session
         .request(None, &request, |response| {
             let mut results = response.results.iter();
             results.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
         })
         .await?;
     for acl in &request.creations {
-        print(format_args!("Added: {}.", describe(acl)))?;
+        let outcome = if existing.iter().any(|it| it.contains(acl)) {
+            "Already exists"
+        } else {
+            "Added"
+        };
+        print(format_args!("{outcome}: {}.", describe(acl)))?;
     }
     Ok(())
 }
 
-async fn remove(args: &ChangeArgs) -> Result<(), CommandError> {
-    let acls = args.acls()?;
-    let filters = acls.iter().cloned().map(|acl| DeleteAclsFilter {
+async fn remove(args: &ChangeArgs, all: bool) -> Result<(), CommandError> {
+    let every = all.then(|| DeleteAclsFilter {
+        resource_type_filter: ANY,
+        resource_name_filter: None,
+        pattern_type_filter: ANY,
+        principal_filter: Some(wire(&args.principal)),
+        host_filter: None,
+        operation: ANY,
+        permission_type: ANY,
+        ..DeleteAclsFilter::default()
+    });
+    let filters = args.acls()?.into_iter().map(|acl| DeleteAclsFilter {
         resource_type_filter: acl.resource_type,
         resource_name_filter: Some(acl.resource_name),
         pattern_type_filter: acl.resource_pattern_type,
@@ -255,7 +343,7 @@ async fn remove(args: &ChangeArgs) -> Result<(), CommandError> {
         permission_type: acl.permission_type,
         ..DeleteAclsFilter::default()
     });
-    let request = DeleteAclsRequestData::default().with_filters(filters.collect());
+    let request = DeleteAclsRequestData::default().with_filters(filters.chain(every).collect());
     let response = ExtendedSession::new(&args.bootstrap)?
         .request(None, &request, |response| {
             response.filter_results.iter().try_for_each(|result| {
@@ -265,48 +353,53 @@ async fn remove(args: &ChangeArgs) -> Result<(), CommandError> {
             })
         })
         .await?;
-    let results = acls.iter().zip(&response.filter_results);
-    let mut removed = results
-        .filter(|(_, result)| !result.matching_acls.is_empty())
+    let removed = response
+        .filter_results
+        .into_iter()
+        .flat_map(|it| it.matching_acls);
+    let mut removed = removed
+        .map(|acl| AclCreation {
+            resource_type: acl.resource_type,
+            resource_name: acl.resource_name,
+            resource_pattern_type: acl.pattern_type,
+            principal: acl.principal,
+            host: acl.host,
+            operation: acl.operation,
+            permission_type: acl.permission_type,
+            ..AclCreation::default()
+        })
         .peekable();
     if removed.peek().is_none() {
         return Err(CommandError::Said(
             "no ACL matches exactly; see `seedlog acl list`".into(),
         ));
     }
-    Ok(removed.try_for_each(|(acl, _)| print(format_args!("Removed: {}.", describe(acl))))?)
+    Ok(removed.try_for_each(|acl| print(format_args!("Removed: {}.", describe(&acl))))?)
 }
 
 async fn list(args: &ListArgs) -> Result<(), CommandError> {
-    let request = DescribeAclsRequestData {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: args.principal.as_deref().map(wire),
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-        ..DescribeAclsRequestData::default()
-    };
-    let response = ExtendedSession::new(&args.listing.bootstrap)?
-        .request(None, &request, |it| {
-            check(it.error_code, it.error_message.as_ref())
-        })
-        .await?;
-    let mut rows = BTreeSet::new();
-    for resource in &response.resources {
-        rows.extend(resource.acls.iter().map(|acl| {
-            [
-                acl.principal.to_string(),
-                name(RESOURCES, resource.resource_type),
-                resource.resource_name.to_string(),
-                name(PATTERNS, resource.pattern_type),
-                operation_name(acl.operation),
-                name(PERMISSIONS, acl.permission_type),
-                acl.host.to_string(),
-            ]
-        }));
-    }
+    let resources = [
+        (TOPIC, args.topic.as_deref()),
+        (GROUP, args.group.as_deref()),
+        (TRANSACTIONAL_ID, args.transactional_id.as_deref()),
+        (CLUSTER, args.cluster.then_some(CLUSTER_NAME)),
+    ];
+    let resource = resources
+        .into_iter()
+        .find_map(|(kind, name)| Some((kind, name?)));
+    let mut session = ExtendedSession::new(&args.listing.bootstrap)?;
+    let acls = find(&mut session, args.principal.as_deref(), resource).await?;
+    let rows = BTreeSet::from_iter(acls.iter().map(|acl| {
+        [
+            acl.principal.to_string(),
+            name(RESOURCES, acl.resource_type),
+            acl.resource_name.to_string(),
+            name(PATTERNS, acl.resource_pattern_type),
+            operation_name(acl.operation),
+            name(PERMISSIONS, acl.permission_type),
+            acl.host.to_string(),
+        ]
+    }));
     let columns = [
         "principal",
         "resource",
