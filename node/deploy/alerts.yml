@@ -34,3 +34,6 @@ groups:
       - alert: SeedlogGroupLagging
         expr: sum by (group) (seedlog_group_lag) > 10000
         for: 10m
+      - alert: SeedlogNearLimit
+        expr: seedlog_resource_used / seedlog_resource_limit > 0.8
+        for: 10m

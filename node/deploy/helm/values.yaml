@@ -21,5 +21,5 @@ storage:
 
 resources: {}
 clusterDomain: cluster.local
-# The pause between two pods of a rolling restart, in which the restarted one must catch up.
+# The pause between two pods of a rolling restart, after the restarted one has caught up.
 minReadySeconds: 30

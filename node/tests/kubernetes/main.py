@@ -90,11 +90,41 @@ def rolling_restart_loses_nothing(network, work):
     assert len(ids) == 4 and len(set(ids)) == 1, ids
 
 
+def drain_rejects_no_write(network, work):
+    (work / "values.yaml").write_text("")
+    pods = [Pod(network, work, index) for index in range(3)]
+    for pod in pods:
+        pod.publish()
+    for pod in pods:
+        pod.wait_for("readinessProbe")
+    brokers = ",".join(pod.name for pod in pods)
+    subprocess.run(["seedlog", "topic", "create", "orders", "-p", "6", "-b", brokers], check=True)
+    feed = f"until [ -e '{work}/stop' ]; do seq -f %01000g 50; sleep 0.05; done"
+    # The debug log also has the rejections that a retry hides.
+    with open(work / "producer.log", "w") as log:
+        producer = subprocess.Popen(["sh", "-c", f"({feed}) | kcat -P -E -t orders -b {brokers} -X acks=all -d msg"], stderr=log)
+    for index in range(3):
+        wait("the budget", lambda: sum(not pod.passes("readinessProbe") for pod in pods) < pods[0].max_unavailable)
+        pods[index].terminate()
+        subprocess.run(["seedlog", "bench", "orders", "--rate", "20000", "--seconds", "2", "-b", brokers], check=True, capture_output=True)
+        pods[index] = Pod(network, work, index)
+        # It needs several seconds to catch up.
+        pods[index].limit_inbound("50mbit")
+        pods[index].publish()
+    pods[2].wait_for("readinessProbe")
+    (work / "stop").touch()
+    assert producer.wait() == 0
+    log = (work / "producer.log").read_text()
+    assert log.count(" delivered") > 100 and "in-sync replicas" not in log, f"see {work}/producer.log"
+    for pod in pods:
+        pod.kill()
+
+
 def main():
     root = Path(sys.argv[1]).resolve()
     network = Network(root)
     cases = [(any_start_order_forms_one_cluster, order) for order in itertools.permutations(range(3))]
-    for number, (case, *arguments) in enumerate([*cases, (rolling_restart_loses_nothing,)]):
+    for number, (case, *arguments) in enumerate([*cases, (drain_rejects_no_write,), (rolling_restart_loses_nothing,)]):
         work = root / str(number)
         work.mkdir()
         started = time.monotonic()

@@ -65,6 +65,7 @@ class Pod:
         self._spec = stateful_set["template"]["spec"]
         (self._container,) = self._spec["containers"]
         self._network = network
+        self.max_unavailable: int = objects["PodDisruptionBudget", "kafka"]["spec"]["maxUnavailable"]
         self.name = f"kafka-{index}.{stateful_set['serviceName']}.shop.svc.cluster.local"
         self._namespace, self._address = network.attach()
 
@@ -97,6 +98,9 @@ class Pod:
 
     def publish(self) -> None:
         self._network.publish(self.name, self._address)
+
+    def limit_inbound(self, rate: str) -> None:
+        sh(f"tc qdisc add dev {self._namespace} root tbf rate {rate} burst 128kb latency 50ms")
 
     def passes(self, probe: str) -> bool:
         assert self._process.poll() is None, f"{self.name} exited"

@@ -20,6 +20,8 @@ metadata:
   name: {{ .Release.Name | quote }}
   labels: {{- include "seedlog.labels" . | nindent 4 }}
 spec:
+  # A pod that lags is not ready, but still serves clients.
+  publishNotReadyAddresses: true
   selector: {{- include "seedlog.labels" . | nindent 4 }}
   ports:
     - {name: client, port: 9092}

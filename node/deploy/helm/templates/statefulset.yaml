@@ -66,7 +66,7 @@ spec:
             timeoutSeconds: 6
             failureThreshold: 6
           readinessProbe:
-            httpGet: {path: /ready, port: http}
+            httpGet: {path: /in-sync, port: http}
             timeoutSeconds: 6
             periodSeconds: 2
           resources: {{ toJson .Values.resources }}
