@@ -164,7 +164,10 @@ pub fn validate_dynamic_broker_configs(
     if !per_broker {
         refuse_any(
             "Cannot update these configs at default cluster level, broker id must be specified",
-            &|name| mode(name) == Some(UpdateMode::PerBroker) || base_name(name) != name,
+            &|name| {
+                mode(name) == Some(UpdateMode::PerBroker)
+                    || base_name(name) != name && !ConnectionLimits::is_scoped(name)
+            },
         )?;
     }
     let after = if per_broker {

@@ -223,7 +223,7 @@ fn settings_without_effect_are_named_and_their_values_are_not_logged() {
     let mut node = Node::start("compression.lz4.level=3\nlog.retention.bytes=100000");
     let ignored = [
         ("log.preallocate", "true"),
-        ("max.connection.creation.rate", "5"),
+        ("num.io.threads", "5"),
         ("compression.lz4.level", "5"),
         ("my.password", "hunter2"),
     ];

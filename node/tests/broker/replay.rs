@@ -486,7 +486,7 @@ fn the_walk_through_has_the_output_of_the_book() {
         .map(|rest| rest.split_once("```").unwrap().0)
         .collect();
     let varying = regex_lite::Regex::new(
-        r"#\d+|\d+\.\d+s|connection \d+|id=\d+|\d+ inputs.*|then from 3|and none later",
+        r"#\d+|\d+\.\d+s|connection \d+|:\d+|id=\d+|\d+ inputs.*|then from 3|and none later",
     )
     .unwrap();
     let stable = |text: &str| {

@@ -72,7 +72,10 @@ fn announced_requests_delay_neither_producers_nor_followers() {
 #[test]
 fn slow_senders_that_fill_the_memory_are_closed_with_a_warning() {
     let dir = temp_dir();
-    let site = Site::standalone(dir.path(), "queued.max.request.bytes=1000000\n");
+    let site = Site::standalone(
+        dir.path(),
+        "queued.max.request.bytes=1000000\nsocket.request.max.bytes=1000000\n",
+    );
     let broker = site.start();
     let _slow = [(); 2].map(|()| trickle(broker.address(), 900_000, 800_000));
     let mut client = Connection::to(broker.address());

@@ -39,6 +39,8 @@ pub(super) struct Follower {
     consumers: BTreeMap<ConnectionId, Consumer>,
     groups: BTreeSet<String>,
     addresses: BTreeMap<ConnectionId, SocketAddr>,
+    /// The connections that a line may name.
+    clients: BTreeSet<ConnectionId>,
     has_had_replica: bool,
     lines: Vec<(Moment, String)>,
 }
@@ -59,6 +61,7 @@ impl Follower {
             consumers: BTreeMap::new(),
             groups: BTreeSet::new(),
             addresses: BTreeMap::new(),
+            clients: BTreeSet::new(),
             has_had_replica: false,
             lines: Vec::new(),
         }
@@ -185,12 +188,9 @@ impl Follower {
             }
         };
         let client = format!(
-            "{:?} on {}{}",
+            "{:?} on {}",
             request.header.client_id,
-            connection(message.connection),
-            self.addresses
-                .get(&message.connection)
-                .map_or_else(String::new, |it| format!(" from {it}"))
+            connection(message.connection)
         );
         let (id, version) = (message.connection, request.header.version);
         let line = match (&request.body, response) {
@@ -212,6 +212,7 @@ impl Follower {
                     .get_mut(&id)
                     .filter(|it| has_records && it.position <= self.offset)
                 {
+                    self.clients.insert(id);
                     consumer.response = Some((
                         moment,
                         format!("{client}: Fetch from offset {}", consumer.position),
@@ -232,7 +233,10 @@ impl Follower {
                 .map(|line| format!("{line}, by {client}")),
             (_, None) => None,
         };
-        line.into_iter().for_each(|line| self.add(moment, line));
+        if let Some(line) = line {
+            self.clients.insert(id);
+            self.add(moment, line);
+        }
     }
 
     fn is_acknowledged(
@@ -397,6 +401,13 @@ impl Follower {
             LINES_MAX => format!("{record}, up to the limit of {LINES_MAX} lines:"),
             _ => format!("{record}:"),
         };
+        let addresses = self.clients.iter().filter_map(|id| {
+            Some(format!(
+                "{} is from {}",
+                connection(*id),
+                self.addresses.get(id)?
+            ))
+        });
         [title]
             .into_iter()
             .chain(
@@ -404,6 +415,7 @@ impl Follower {
                     .iter()
                     .map(|(moment, line)| format!("{moment} {line}")),
             )
+            .chain(addresses.take(LINES_MAX))
             .collect()
     }
 }
