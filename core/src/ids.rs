@@ -1,4 +1,4 @@
-//! Identities as types, so that two integers of the same shape never stand side by side.
+//! Identifier types, which keep integers with different meanings from being mixed up.
 
 use std::{fmt, sync::Arc};
 
@@ -14,21 +14,21 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A connection; never reused within one incarnation. The driver numbers those that it accepts, from 0 on, and the machine
-/// those that it dials, with [`ConnectionId::dialled`].
+/// A connection id, never reused within one incarnation. The driver numbers inbound connections from 0; the state machine numbers
+/// outbound ones with [`ConnectionId::dialled`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
 impl ConnectionId {
     const DIALLED: u64 = 1 << 63;
 
-    /// Numbers a connection that the machine dials.
+    /// Creates the id of an outbound connection.
     #[must_use]
     pub const fn dialled(number: u64) -> Self {
         Self(number | Self::DIALLED)
     }
 
-    /// Returns whether the machine dialled it.
+    /// Returns whether the connection is outbound.
     #[must_use]
     pub const fn is_dialled(self) -> bool {
         self.0 & Self::DIALLED != 0
@@ -121,7 +121,7 @@ impl fmt::Debug for Uuid {
 pub struct TopicName(Arc<str>);
 
 impl TopicName {
-    /// Makes a name; checking it against Kafka's rules is the controller's work.
+    /// Wraps a name without validating it; the controller does that.
     #[must_use]
     pub fn new(name: &str) -> Self {
         Self(Arc::from(name))
@@ -152,10 +152,10 @@ impl fmt::Debug for TopicName {
     }
 }
 
-/// A partition of a topic, by name: what folders, checkpoints and people use.
+/// A topic name and partition index, as in directory names and checkpoint files.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct TopicPartition {
-    /// The topic.
+    /// The name of the topic.
     pub topic: TopicName,
     /// The partition's number, from 0.
     pub partition: i32,

@@ -1,7 +1,7 @@
 //! Historical bugs that can be switched on at run time, to prove that the simulator finds them.
 //!
-//! Without the feature `planted-bugs` the set is empty by construction: [`PlantedSet::has`] is `false` at compile time and
-//! no release carries a bug. Each entry names its catalogue id and the rule it breaks.
+//! Without the feature `planted-bugs`, [`PlantedSet::has`] is `false` at compile time, so no release carries one. Each entry has a
+//! catalogue id and describes the invariant that it breaks.
 
 macro_rules! planted {
     ($($id:ident $name:literal $description:literal,)+) => {

@@ -4,10 +4,10 @@ use std::{net::IpAddr, sync::Arc};
 
 use crate::{acl::Subject, forwarding::Principal, ids::ConnectionId, protocol::ClientId};
 
-/// A request being executed: where its response goes.
+/// Identifies an executing request, to route its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestToken {
-    /// The connection.
+    /// The connection on which the request arrived.
     pub connection: ConnectionId,
     pub(crate) seq: u64,
 }

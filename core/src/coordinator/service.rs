@@ -1,4 +1,4 @@
-//! A coordinator as the broker sees it: whole requests in, whole responses out.
+//! The broker's interface to a coordinator: routes each request to its shards and collects their responses.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -124,7 +124,6 @@ pub(crate) struct BrokerCall {
 /// The sender of a [`BrokerCall`], and its own number for it.
 pub(crate) type CallId = (CoordinatorKind, u64);
 
-/// One of a broker's coordinators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CoordinatorKind {
     Group,

@@ -1,12 +1,10 @@
-//! Requests that change metadata: the controller decides, the quorum commits, then the answer leaves.
+//! Routes requests that change metadata to the controller. The response is sent once the quorum has committed the change.
 
 use super::{Call, Frontend, RequestContext, Services};
 use crate::{cluster::ReplyTo, controller::AnyRequest, protocol::Listener};
 
-/// Hands a request to the controller; its answer comes back as a reply.
-///
-/// On a broker's listener it goes to the active controller, wherever that is; on the controller's own listener only the
-/// controller here is asked, and says so if it is not the active one.
+/// On a broker listener, forwards the request to the active controller. On a controller listener, the local controller handles it,
+/// or reports that it is not active.
 pub(super) fn execute(
     frontend: &Frontend,
     services: &mut Services<'_>,

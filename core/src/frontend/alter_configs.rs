@@ -1,5 +1,5 @@
-//! `IncrementalAlterConfigs` as a broker takes it from a client: what names another broker is refused here, for only that
-//! broker knows its own settings; the controller decides on the rest.
+//! The broker's side of AlterConfigs and IncrementalAlterConfigs. It rejects resources that name another broker, since only that
+//! broker knows its own settings, and forwards the rest to the controller.
 
 use std::convert::identity;
 
@@ -17,7 +17,6 @@ use crate::{
     },
 };
 
-/// Hands what this broker may ask for to the active controller.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -38,7 +37,7 @@ pub(super) fn execute(
     services.cluster.submit(services.now, context, request, to);
 }
 
-/// Does the same for the non-incremental `AlterConfigs`.
+/// Handles the non-incremental `AlterConfigs`.
 pub(super) fn replace(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -100,7 +99,7 @@ fn refuse_strangers<T>(
     refused
 }
 
-/// Says why a resource is not this broker's to alter.
+/// Returns an error message if this broker may not alter the resource.
 fn stranger(resource_type: i8, name: &str, own: NodeId) -> Option<String> {
     let is_broker = resource_type == ResourceKind::Broker.code();
     if !is_broker || name.is_empty() {

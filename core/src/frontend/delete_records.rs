@@ -1,5 +1,5 @@
-//! DeleteRecords: move log starts, durably and on every live replica, before answering: whoever leads next must not bring deleted
-//! records back.
+//! DeleteRecords: advances log start offsets. The response waits until they are durable and every live replica has followed, so
+//! that the next leader cannot bring deleted records back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,11 +20,9 @@ use crate::{
     time::Instant,
 };
 
-/// Stands for the high watermark in a request.
 const TO_HIGH_WATERMARK: i64 = -1;
-/// Stands for "unknown" in an answer.
 const NO_LOW_WATERMARK: i64 = -1;
-/// How long a request waits that gives no time: what it asks for takes a sync at least.
+/// Applies to a request without a timeout, since a deletion takes at least one fsync.
 const NO_TIMEOUT_MS: u64 = 30_000;
 
 #[derive(Debug)]
@@ -42,7 +40,7 @@ struct Place {
     partition: usize,
 }
 
-/// All requests that wait for a log start to be durable, here and elsewhere.
+/// Requests that wait for a new log start offset to be durable and replicated.
 #[derive(Debug, Default)]
 pub(super) struct PendingDeletes {
     pending: BTreeMap<u64, Pending>,
@@ -56,7 +54,6 @@ impl PendingDeletes {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Returns whether anybody waits for a partition.
     pub(super) fn waits_for(&self, slot: SlotId) -> bool {
         self.by_slot.contains_key(&slot)
     }
@@ -68,7 +65,7 @@ impl PendingDeletes {
     }
 }
 
-/// Executes a DeleteRecords request whose partitions' logs are all open, or cannot be opened.
+/// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -130,14 +127,14 @@ pub(super) fn execute(
     );
 }
 
-/// Where a partition is to begin, and where all its live replicas begin now.
+/// A partition's requested log start offset and its current low watermark.
 struct Wanted {
     slot: SlotId,
     offset: Offset,
     low: Offset,
 }
 
-/// Returns below which offset no live replica holds a record, as far as the leader knows.
+/// Returns the lowest log start offset among the live replicas, as known to the leader.
 fn low_watermark(services: &Services<'_>, partition: &Partition) -> Offset {
     let image = services.cluster.image();
     let is_alive = |node| image.broker(node).is_some_and(|broker| !broker.fenced);
@@ -192,7 +189,7 @@ fn check(
     Ok(Wanted { slot, offset, low })
 }
 
-/// Notes that a partition's log start could not be made durable.
+/// Fails the waiting requests: the log start offset could not be made durable.
 pub(super) fn on_start_failed(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
     let waiting = frontend.deletes.by_slot.remove(&slot);
     for (_, place) in waiting.into_iter().flatten() {
@@ -201,8 +198,7 @@ pub(super) fn on_start_failed(frontend: &mut Frontend, services: &mut Services<'
     }
 }
 
-/// Answers what waited for a partition and has it now: its log start is durable, a follower has told its own, or it is led
-/// elsewhere.
+/// Tries to complete the waiting requests after a log start checkpoint, a follower's fetch or a leader change.
 pub(super) fn look_at(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
     let Some(waiting) = frontend.deletes.by_slot.remove(&slot) else {
         return;
@@ -245,7 +241,7 @@ fn conclude(
     }
 }
 
-/// Answers requests whose time is over: the leader has deleted, but not every replica has said so.
+/// Expires requests whose deletion not every replica has confirmed.
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     while let Some((deadline, id)) = frontend.deletes.deadlines.first().copied() {
         if deadline > services.now.instant {

@@ -1,4 +1,4 @@
-//! ApiVersions, DescribeCluster, DescribeQuorum and DescribeConfigs: what a node can do, how it is set up, who else there is.
+//! Handles ApiVersions, DescribeCluster, DescribeQuorum and DescribeConfigs.
 
 use super::{Call, Frontend, RequestContext, Services, metadata};
 use crate::{
@@ -16,16 +16,13 @@ use crate::{
     },
 };
 
-/// The kind of endpoint that is asked for on listeners of brokers (KIP-919).
+/// The endpoint types of DescribeCluster (KIP-919).
 const BROKER_ENDPOINTS: i8 = 1;
-/// The kind that is asked for on listeners of the controller quorum.
 const CONTROLLER_ENDPOINTS: i8 = 2;
-/// "Not asked for".
+/// The client did not request authorized operations.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// "Nobody".
 const NO_NODE: i32 = -1;
 
-/// Answers ApiVersions.
 pub(super) fn api_versions(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -45,7 +42,7 @@ pub(super) fn api_versions(
     frontend.answer(services, call, response);
 }
 
-/// Answers DescribeCluster on a listener of this broker: the brokers.
+/// DescribeCluster on a broker listener: lists the brokers.
 pub(super) fn cluster(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -72,7 +69,7 @@ pub(super) fn cluster(
     frontend.answer(services, call, response);
 }
 
-/// Answers DescribeCluster on a listener of the controller quorum: its voters, as far as they are known to listen there.
+/// DescribeCluster on a controller listener: lists the voters with a known endpoint for that listener.
 pub(super) fn controllers(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -103,8 +100,7 @@ pub(super) fn controllers(
     frontend.answer(services, call, response);
 }
 
-/// Fills the part of an answer that is alike for both kinds of endpoints. A controller that is not listed is not named, for a
-/// client could not find it.
+/// Fills the fields common to both endpoint types. An unlisted controller's id is omitted, since the client could not reach it.
 fn described(
     cluster: &Cluster,
     request: &DescribeClusterRequestData,
@@ -126,7 +122,7 @@ fn described(
     }
 }
 
-/// Refuses a request for a kind of endpoints that is not listed here.
+/// Rejects an endpoint type that this listener does not serve.
 fn wrong_endpoints(
     version: i16,
     request: &DescribeClusterRequestData,
@@ -153,7 +149,7 @@ fn wrong_endpoints(
             format!("Unsupported endpoint type {asked}"),
         ),
     };
-    // Version 0 knows no such kinds, and brokers is what it asks for.
+    // Version 0 has no endpoint type, and always requests brokers.
     let code = if version == 0 {
         ErrorCode::InvalidRequest
     } else {
@@ -168,7 +164,7 @@ fn wrong_endpoints(
     })
 }
 
-/// Answers DescribeQuorum on a listener of the quorum, where only its leader can; a broker asks the leader for its client.
+/// DescribeQuorum on a controller listener. Only the quorum leader can serve it; brokers forward it there.
 pub(super) fn quorum(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -192,7 +188,6 @@ pub(super) fn quorum(
     }
 }
 
-/// Answers DescribeConfigs.
 pub(super) fn configs(
     frontend: &mut Frontend,
     services: &mut Services<'_>,

@@ -12,12 +12,12 @@ use crate::{
     },
 };
 
-/// The current epoch of a client that knows none; any other below zero is an epoch long gone.
+/// The client does not know the current leader epoch. Any other negative value is a stale epoch.
 const NO_EPOCH: i32 = -1;
-/// "There is no such epoch", and likewise its end.
+/// Kafka's undefined epoch and end offset.
 const UNDEFINED: (i32, i64) = (-1, -1);
 
-/// Executes an OffsetForLeaderEpoch request whose partitions' logs are all open, or cannot be opened.
+/// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,

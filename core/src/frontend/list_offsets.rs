@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by time, and by their role in the log.
+//! ListOffsets: looks up the earliest offset, the latest offset, or an offset by timestamp.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -26,19 +26,19 @@ const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
-/// The replica id of a consumer. Whoever names another one, a follower above all, sees the log to its end.
+/// The replica id of a consumer. Any other, such as a follower's, sees up to the log end offset.
 const CONSUMER: i32 = -1;
-/// Whoever looks at a replica for its own sake: one that does not lead answers, too.
+/// Kafka's debugging replica id, which followers serve too.
 const DEBUGGING: i32 = -2;
 
 const READ_COMMITTED: i8 = 1;
 
-/// The leader epoch of a client that knows none; anything lower is as stale as an old epoch.
+/// The client does not know the leader epoch. Any lower value is a stale epoch.
 const NO_EPOCH: i32 = -1;
 
 /// From this version a client knows OFFSET_NOT_AVAILABLE (KIP-207).
 const NOT_AVAILABLE_SINCE: i16 = 5;
-/// Versions from which a special timestamp may be asked for.
+/// The first versions that support each special timestamp.
 const MAX_TIMESTAMP_SINCE: i16 = 7;
 const EARLIEST_LOCAL_SINCE: i16 = 8;
 const LATEST_TIERED_SINCE: i16 = 9;
@@ -83,10 +83,10 @@ impl PendingLookups {
     }
 }
 
-/// Look-ups and fetches share the logs' numbering of reads; this half is theirs.
+/// Lookups and fetches share the read id space; lookups use the upper half.
 const FIRST_LOOKUP: u64 = 1 << 63;
 
-/// Executes a ListOffsets request whose partitions' logs are all open, or cannot be opened.
+/// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -208,7 +208,7 @@ fn look_up(
 ) -> Result<Option<FoundOffset>, ErrorCode> {
     let replica_id = request.replica_id;
     let is_consumer = replica_id == CONSUMER;
-    // What a version cannot ask is refused wherever it is asked.
+    // Every broker rejects a timestamp that the version does not support, whether or not it leads.
     let target = target(wanted.timestamp, call.version)?;
     let slot = services.slot(name, wanted.partition_index)?;
     let planted = services.planted;
@@ -225,7 +225,7 @@ fn look_up(
         return Ok(Some(NOTHING));
     };
     if target == LookupTarget::Latest {
-        // What consumers may read, not what the log holds; a follower wants to know that.
+        // Consumers get the high watermark; followers get the log end offset.
         let mut offset = partition
             .latest_offset(known, is_consumer, planted)
             .map_err(|refusal| not_available(refusal, call.version))?;
@@ -259,7 +259,6 @@ fn look_up(
     }
 }
 
-/// Takes the result of a look-up that needed the disk.
 pub(super) fn on_found(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -302,15 +301,15 @@ pub(super) fn on_found(
     }
 }
 
-/// "There is no such offset": not an error (KIP-79).
+/// No offset matches, which is not an error (KIP-79).
 const NOTHING: FoundOffset = FoundOffset {
     offset: -1,
     timestamp: -1,
     epoch: None,
 };
 
-/// Hides what consumers cannot read yet. A new leader whose high watermark lags says nothing about what lies past it: an earlier
-/// leader may have shown it (KIP-207).
+/// Hides offsets that consumers cannot read yet. A new leader whose high watermark lags gives no result above it, since an earlier
+/// leader may have exposed those records (KIP-207).
 fn visible(
     partition: Option<&Partition>,
     found: Option<FoundOffset>,

@@ -26,16 +26,13 @@ use crate::{
 
 /// Operations on a topic that a client may do without an authorizer: all that Kafka knows for topics (KIP-430).
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// Likewise for the cluster.
+/// The same for the cluster resource.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
-/// "Not asked for".
+/// The client did not request authorized operations.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// "Nobody".
 const NO_NODE: i32 = -1;
-/// From this version on a client knows LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 
-/// Executes a Metadata request.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -66,7 +63,7 @@ pub(super) fn execute(
     services.cluster.submit(now, context, request, reply_to);
 }
 
-/// Answers a request after its missing topics were created, or not: `refused` says why.
+/// Responds after topic auto-creation. `refused` has the errors of the topics that were not created.
 pub(super) fn respond(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -104,7 +101,7 @@ pub(super) fn respond(
             .map(|topic| view.found(topic))
             .collect(),
         Wanted::These(topics) => {
-            // Named twice, described once (as in Kafka); beside an id a name says nothing.
+            // As in Kafka, a repeated topic is described once. The name is ignored if there is an id.
             let mut seen = BTreeSet::new();
             let is_new = |topic: &&MetadataRequestTopic| {
                 let id = Uuid::from(topic.topic_id);
@@ -130,7 +127,7 @@ enum Wanted<'a> {
     These(&'a [MetadataRequestTopic]),
 }
 
-/// Null asks for all topics; in version 0, which has no null, the empty list does.
+/// Null requests all topics. In version 0, which has no null, the empty list does.
 fn wanted(call: Call, request: &MetadataRequestData) -> Wanted<'_> {
     match request.topics.as_deref() {
         None => Wanted::All,
@@ -139,7 +136,7 @@ fn wanted(call: Call, request: &MetadataRequestData) -> Wanted<'_> {
     }
 }
 
-/// Names that are asked for, do not exist, and may be created.
+/// Returns the requested topics that do not exist and may be auto-created.
 fn missing_topics(cluster: &Cluster, call: Call, request: &MetadataRequestData) -> Vec<String> {
     let allowed = call.version < 4 || request.allow_auto_topic_creation;
     if !allowed || !cluster.settings.auto_create_topics_enable {
@@ -164,7 +161,7 @@ fn missing_topics(cluster: &Cluster, call: Call, request: &MetadataRequestData) 
 struct View<'a> {
     cluster: &'a Cluster,
     version: i16,
-    /// The brokers that live and have the listener.
+    /// The live brokers that have the listener.
     reachable: BTreeSet<NodeId>,
 }
 
@@ -183,7 +180,7 @@ impl View<'_> {
             }
             answer.topic_id = wanted.topic_id;
             answer.error_code = ErrorCode::UnknownTopicId.code();
-            // Only version 12 and later can say "no name".
+            // The name is nullable only from version 12.
             answer.name = (self.version < 12).then(KafkaString::default);
             return answer;
         }
@@ -219,7 +216,7 @@ impl View<'_> {
     }
 
     fn partition(&self, partition: &PartitionImage, index: i32) -> MetadataResponsePartition {
-        // Clients of version 0 look up every broker that is named in the list of those that live.
+        // Version 0 clients expect every broker id to be in the list of live brokers.
         let is_named = |node: &&NodeId| self.version > 0 || self.reachable.contains(node);
         let ids = |nodes: &[NodeId]| -> Vec<i32> {
             nodes.iter().filter(is_named).map(|node| node.0).collect()
@@ -248,7 +245,7 @@ impl View<'_> {
         answer
     }
 
-    /// Says why a client cannot reach a leader: there is none, or it has no such listener.
+    /// Returns the error for a leader that is missing or lacks the client's listener.
     fn missing_leader(&self, leader: NodeId) -> ErrorCode {
         let is_registered = self.cluster.image().broker(leader).is_some();
         if is_registered && self.version >= LISTENER_NOT_FOUND_SINCE {
@@ -259,7 +256,7 @@ impl View<'_> {
     }
 }
 
-/// Lists the brokers that live, with the address of the listener that the client used.
+/// Lists the live brokers with their endpoints for the client's listener.
 fn brokers(cluster: &Cluster, listener: &str) -> Vec<MetadataResponseBroker> {
     cluster
         .live_brokers(listener)

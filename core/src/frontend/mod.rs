@@ -1,7 +1,7 @@
-//! Clients' requests: connections, order, budgets, and one file per API group.
+//! Handles client requests: connections, ordering, memory budgets, and one handler module per API group.
 //!
-//! A request is decoded, waits until the logs it names are open, is executed by its API's file, and is answered when what it
-//! waits for has happened. The frontend holds requests; it decides nothing about records or metadata.
+//! A request is decoded, waits until its logs are open, and runs in its handler, which may delay the response. The frontend only
+//! holds requests; it makes no decisions about records or metadata.
 
 use std::{collections::VecDeque, net::IpAddr, sync::Arc};
 
@@ -72,15 +72,14 @@ pub use produce::CompressedProduce;
 pub(crate) use services::{Services, TopicRef};
 pub(crate) use session_ids::SessionIds;
 
-/// All that clients have under way.
+/// All connections and their requests in progress.
 #[derive(Debug)]
 pub(crate) struct Frontend {
     connections: Connections,
     /// Evicted connections whose requests the coordinators may still hold.
     evicted: Vec<ConnectionId>,
-    /// By [`Listener`]. Connections of the quorum are served before this broker serves anybody else.
+    /// By [`Listener`]. Controller connections are served before the broker is ready for clients.
     runnable: [VecDeque<ConnectionId>; 2],
-    /// The listeners, by position.
     listeners: Vec<boundary::Listener>,
     authenticator: Authenticator,
     /// The principal of connections that do not authenticate.
@@ -155,7 +154,7 @@ impl Frontend {
         self.connections.on_frame(connection, frame, outputs);
         self.keep_memory_budget(outputs);
         if self.connections.is_paused(connection) {
-            // What stands behind a long poll holds memory, and its length is the client's to choose.
+            // Requests queued behind a long poll hold memory for as long as the client chooses.
             self.fetches.hurry(connection);
         }
         self.make_runnable(connection);
@@ -345,7 +344,7 @@ impl Frontend {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Answers every long poll now: the broker stops.
+    /// Completes every long poll for a shutdown.
     pub(crate) fn release(&mut self, services: &mut Services<'_>) {
         fetch::release_all(self, services);
         self.shares.release();
@@ -357,14 +356,12 @@ impl Frontend {
         self.listeners.get(at)
     }
 
-    /// Returns the name of the listener that accepted a connection.
     fn listener_name(&self, connection: ConnectionId) -> String {
         self.listener(connection)
             .map(|listener| listener.name.clone())
             .unwrap_or_default()
     }
 
-    /// Returns whom the listener that accepted a connection serves.
     pub(crate) fn kind(&self, connection: ConnectionId) -> Listener {
         self.listener(connection)
             .map_or(Listener::Broker, |listener| listener.kind)
@@ -375,7 +372,7 @@ impl Frontend {
         !self.runnable[kind as usize].is_empty()
     }
 
-    /// Answers a peer in the quorum; `leader_at` is where the leader that the reply names listens.
+    /// Sends a Raft response; `leader_at` gives the endpoint of the leader that it names.
     pub(crate) fn on_peer_reply(
         &mut self,
         outputs: &mut VecDeque<Output>,
@@ -386,17 +383,14 @@ impl Frontend {
         quorum::on_reply(self, outputs, ticket, (reply, leader_at));
     }
 
-    /// Returns how many requests are being executed.
     pub(crate) fn executing(&self) -> usize {
         self.connections.executing()
     }
 
-    /// Returns how many requests wait for an answer.
     pub(crate) fn unanswered(&self) -> usize {
         self.connections.unanswered()
     }
 
-    /// Encodes and sends an answer.
     pub(crate) fn answer(
         &mut self,
         services: &mut Services<'_>,
@@ -480,7 +474,7 @@ impl Frontend {
     }
 }
 
-/// Says why a partition without a leader here cannot be used.
+/// Returns the error for a partition that this broker does not lead.
 fn unavailable(partition: &Partition) -> ErrorCode {
     match partition.state() {
         PartitionState::Offline(_) => ErrorCode::KafkaStorageError,

@@ -16,7 +16,7 @@ pub(super) struct OpeningRequests {
 }
 
 impl OpeningRequests {
-    /// Takes note that nobody listens to a connection any more; returns whether it has something to do that nobody was to confirm.
+    /// Returns whether the closed connection has an acks=0 request, which must still be executed.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) -> bool {
         let waiting = self.waiting.get(&connection);
         if waiting.is_some_and(|(_, body, _)| is_unconfirmed(body)) {
@@ -33,13 +33,12 @@ impl OpeningRequests {
     }
 }
 
-/// Says whether a request is done for its own sake: the client need not be there when it is.
+/// Returns whether the request gets no response, and so runs even after its client has disconnected.
 pub(super) fn is_unconfirmed(body: &RequestBody) -> bool {
     matches!(body, RequestBody::Produce(request) if request.acks == 0)
 }
 
 impl Frontend {
-    /// Executes a request now, or once the logs that it names are open.
     pub(super) fn open_then_execute(
         &mut self,
         services: &mut Services<'_>,

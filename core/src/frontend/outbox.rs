@@ -18,7 +18,7 @@ impl Frontend {
             || self.shares.has_work()
     }
 
-    /// Takes the oldest request of a peer in the quorum that the quorum's log has not been asked yet.
+    /// Takes the oldest Raft request that has not been passed to the metadata log.
     pub(crate) fn poll_peer_request(&mut self) -> Option<(PeerTicket, PeerRequest)> {
         self.peers.poll()
     }

@@ -1,5 +1,5 @@
-//! What comes on listeners of the controller quorum. What replicas ask each other is handed to the quorum's log, which answers
-//! when its promise is durable or when there is news.
+//! Handles Raft requests and envelopes on controller listeners. The metadata log responds to a Raft request once the state behind
+//! the response is durable, or once a parked fetch has an update.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::{
     storage::Frame,
 };
 
-/// Requests of peers that are not answered.
+/// Raft requests that await their response.
 #[derive(Debug, Default)]
 pub(super) struct PeerRequests {
     asked: BTreeMap<PeerTicket, (RequestToken, PeerCall)>,
@@ -37,7 +37,7 @@ impl PeerRequests {
         !self.new.is_empty()
     }
 
-    /// Forgets what a connection asked; answers to it find nobody.
+    /// Drops a connection's requests; their responses will be discarded.
     pub(super) fn on_closed(&mut self, connection: ConnectionId) {
         self.asked
             .retain(|_, (token, _)| token.connection != connection);
@@ -64,7 +64,7 @@ pub(super) fn execute(
     }
 }
 
-/// Executes what a broker sent on for a client.
+/// Executes a client request that a broker has forwarded.
 pub(super) fn open_envelope(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -94,7 +94,7 @@ pub(super) fn open_envelope(
     }
 }
 
-/// Sends the answer to a peer's request, with where the leader is found on the listener that the peer asked.
+/// Sends a Raft response, with the leader's endpoint for the listener that the peer used.
 pub(super) fn on_reply(
     frontend: &mut Frontend,
     outputs: &mut VecDeque<Output>,

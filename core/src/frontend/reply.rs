@@ -1,4 +1,4 @@
-//! Answers that rest on committed metadata.
+//! Turns the controller's results into responses to clients.
 
 use std::{collections::BTreeMap, convert::identity};
 
@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Frontend {
-    /// Sends what the controller decided, now that it is committed and this broker shows it.
+    /// Runs once the change is committed and visible in this broker's metadata.
     pub(crate) fn on_reply(&mut self, services: &mut Services<'_>, to: ReplyTo, reply: AnyReply) {
         let call = match to {
             ReplyTo::Call(call) => call,
@@ -53,7 +53,7 @@ impl Frontend {
             ControllerReply::BrokerHeartbeat(response) => self.answer(services, call, response),
             ControllerReply::AlterPartition(response) => self.answer(services, call, response),
             ControllerReply::DescribeQuorum(response) => self.answer(services, call, response),
-            // A lost connection makes the client ask again, of whoever leads then.
+            // Closing the connection makes the client retry at the next active controller.
             ControllerReply::NotController | ControllerReply::AutoCreateTopics(_) => {
                 let reason = "the controller resigned before it decided".to_owned();
                 self.close(services.outputs, call.token, reason);

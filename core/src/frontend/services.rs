@@ -1,4 +1,4 @@
-//! What requests may use, and how they name topics.
+//! Gives request handlers access to the broker's other components, and resolves topic names and ids.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::{
     time::Now,
 };
 
-/// What a request may use beyond the frontend itself.
+/// The components outside the frontend that a handler may use.
 #[derive(Debug)]
 pub(crate) struct Services<'a> {
     pub(crate) now: Now,
@@ -25,12 +25,11 @@ pub(crate) struct Services<'a> {
     pub(crate) partitions: &'a mut Partitions,
     pub(crate) log_starts: &'a mut LogStarts<SlotId>,
     pub(crate) cluster: &'a mut Tracked<Cluster>,
-    /// Whether consumers are sent to replicas near them: `replica.selector.class`.
+    /// Whether consumers are redirected to a replica in their rack: `replica.selector.class`.
     pub(crate) reads_near: bool,
 }
 
 impl Services<'_> {
-    /// Returns the partitions together with what they need.
     pub(crate) const fn partitions(&mut self) -> (&mut Partitions, Context<'_>) {
         let context = Context {
             now: self.now,
@@ -50,7 +49,7 @@ impl Services<'_> {
             return Ok(slot);
         }
         Err(match (self.topic(topic), *topic) {
-            // Other brokers have it.
+            // The partition exists, but has no replica on this broker.
             (Some(found), _) if found.partition(partition).is_some() => {
                 ErrorCode::NotLeaderOrFollower
             }
@@ -68,13 +67,12 @@ impl Services<'_> {
         .map(AsRef::as_ref)
     }
 
-    /// Returns a partition's leader and its epoch, as the metadata says.
     pub(crate) fn leader(&self, topic: &TopicRef<'_>, partition: i32) -> Option<(NodeId, Epoch)> {
         let partition = self.topic(topic)?.partition(partition)?;
         Some((partition.leader, partition.leader_epoch))
     }
 
-    /// Returns where live brokers are reached over a listener (KIP-951).
+    /// Returns the endpoints of live brokers for a listener (KIP-951).
     pub(crate) fn endpoints(&self, listener: &str, nodes: &BTreeSet<NodeId>) -> Vec<NodeEndpoint> {
         if nodes.is_empty() {
             return Vec::new();
@@ -92,7 +90,6 @@ impl Services<'_> {
     }
 }
 
-/// How a request names a topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TopicRef<'a> {
     Name(&'a str),
@@ -110,7 +107,6 @@ impl<'a> TopicRef<'a> {
         }
     }
 
-    /// Reads the pair of fields of which one is used, depending on the version.
     pub(crate) fn new(name: &'a KafkaString, id: &KafkaUuid, by_id: bool) -> Self {
         if by_id {
             Self::Id(Uuid::from(*id))

@@ -1,14 +1,13 @@
-//! Ids of fetch sessions: not to be guessed, and drawn apart from all other randomness.
+//! Generates unpredictable fetch session ids from a random stream of their own.
 
 use rand_chacha::{
     ChaCha12Rng,
     rand_core::{Rng, SeedableRng},
 };
 
-/// The stream of the generator that ids come from; the broker's own draws use the first.
+/// The broker's other random numbers come from stream 0.
 const STREAM: u64 = 1;
 
-/// Where ids come from.
 #[derive(Debug)]
 pub(crate) struct SessionIds(ChaCha12Rng);
 
@@ -19,7 +18,7 @@ impl SessionIds {
         Self(rng)
     }
 
-    /// Draws a number, which may be in use.
+    /// The id may already be in use.
     pub(super) fn draw(&mut self) -> i32 {
         let mut bytes = [0; 4];
         self.0.fill_bytes(&mut bytes);

@@ -53,7 +53,6 @@ impl Env<'_> {
         self.emit(Event::FileCorrupt { file, remedy });
     }
 
-    /// Returns the path of a file of the segment at `base`.
     pub(super) fn path(&self, base: Offset, kind: FileKind) -> FilePath {
         self.dir.join(&file_name(base, kind))
     }

@@ -105,7 +105,7 @@ pub enum LogEvent {
         file: FilePath,
         /// The position of the corruption, if known.
         at: Option<u64>,
-        /// The cause.
+        /// Why the log went offline.
         reason: OfflineReason,
     },
     /// The directory belongs to another topic and was not modified. This log is unusable: the host must move the
@@ -303,7 +303,7 @@ pub enum LookupOutcome {
 /// A record found by a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FoundOffset {
-    /// Its offset.
+    /// The offset of the record.
     pub offset: Offset,
     /// Its timestamp, -1 for the start and the end of the log.
     pub timestamp: i64,

@@ -8,7 +8,7 @@ use crate::{
 /// Files and directories to be fsynced together.
 #[derive(Clone, Debug, Default)]
 pub struct FlushSet {
-    /// The files.
+    /// The files to fsync, with their generations.
     pub files: Vec<SyncTarget>,
     /// The directories, each once.
     pub dirs: Vec<FilePath>,

@@ -1,4 +1,4 @@
-//! How far a log is durable.
+//! The offsets up to which a log is durable.
 
 use crate::ids::Offset;
 

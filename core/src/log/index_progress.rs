@@ -18,7 +18,6 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// An empty file.
     pub(super) const NONE: Self = Self::all(0);
 
     /// A file with this many durable entries.
@@ -89,7 +88,6 @@ impl Progress {
         }
     }
 
-    /// Returns whether the file needs an fsync.
     pub(super) const fn is_unsynced(&self) -> bool {
         self.written > self.durable || self.completed_truncation().is_some()
     }

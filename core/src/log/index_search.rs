@@ -28,7 +28,6 @@ pub(super) enum SearchStep {
 }
 
 impl<E: Copy> IndexSearch<E> {
-    /// Starts a search over a file of `entries` entries.
     pub(super) const fn new(target: i64, entries: u32) -> Self {
         Self {
             target,

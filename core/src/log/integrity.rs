@@ -1,4 +1,4 @@
-//! What a log's host knows about it that decides how the log guards against corruption.
+//! The host's settings for how a log detects and handles corruption.
 
 /// The settings of one log. The default trusts the [`OpenHint`](super::OpenHint) and writes the formats of level 4.
 #[derive(Clone, Copy, Debug, Default)]

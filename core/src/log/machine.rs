@@ -28,7 +28,7 @@ use crate::{
     storage::{Completion, FaultKind, FilePath, OpResult, Owner, StorageFault},
 };
 
-/// See the table in the [module documentation](super).
+/// The lifecycle state; the [module documentation](super) lists the transitions.
 #[derive(Debug)]
 enum State {
     Closed(OpenHint),
@@ -439,7 +439,6 @@ impl Log {
         self.identity.topic_id
     }
 
-    /// Returns the owner of the log's file operations.
     pub(crate) const fn owner(&self) -> Owner {
         self.identity.owner
     }

@@ -268,7 +268,6 @@ impl MemoryIndex {
         }
     }
 
-    /// Records a completed fsync.
     pub(super) fn synced(&mut self, upto: SyncedIndex) {
         let times = upto.times.min(self.times.len());
         let offsets = self.offsets.len();
@@ -370,7 +369,6 @@ pub(super) struct SyncedIndex {
     time_truncation: Option<u32>,
 }
 
-/// A batch about to be indexed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NewBatch {
     pub(super) last: Offset,

@@ -16,7 +16,6 @@ pub(super) struct OffsetEntry {
 }
 
 impl OffsetEntry {
-    /// Decodes the first entry of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let entry: &[u8; OFFSET_ENTRY_BYTES] = bytes.first_chunk()?;
         let [a, b, c, d, e, f, g, h] = *entry;

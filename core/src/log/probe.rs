@@ -13,7 +13,7 @@ pub enum LogState {
     Closed,
     /// Recovery, or a truncation, is under way.
     Opening,
-    /// In service.
+    /// Serving appends and reads.
     Open,
     /// Out of service after a failure.
     Offline,
@@ -24,11 +24,11 @@ pub enum LogState {
 /// A snapshot of a log's offsets, segments and epochs, for checkers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogProbe {
-    /// The partition.
+    /// The partition that the log stores.
     pub partition: TopicPartition,
-    /// Its state.
+    /// The lifecycle state.
     pub state: LogState,
-    /// First offset.
+    /// The log start offset.
     pub start: Offset,
     /// One past the last assigned offset.
     pub end: Offset,

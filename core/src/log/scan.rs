@@ -24,12 +24,10 @@ pub(super) struct BatchMetadata {
     /// The partition leader epoch.
     pub(super) epoch: Epoch,
     pub(super) max_timestamp: i64,
-    /// Whether the timestamp type is `LogAppendTime`.
     pub(super) log_append_time: bool,
 }
 
 impl BatchMetadata {
-    /// Parses a batch header; `None` if it is invalid.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         let header = BatchHeader::read(bytes).ok()?;
         let (base, delta) = (header.base_offset(), header.last_offset_delta());
@@ -52,7 +50,6 @@ impl BatchMetadata {
     }
 }
 
-/// Returns whether the CRC of a complete batch is valid.
 pub(super) fn is_crc_valid(batch: &[u8]) -> bool {
     let stored = batch
         .get(CRC_POSITION..)
@@ -133,7 +130,6 @@ impl BatchOrder {
         self.next = Some(base);
     }
 
-    /// Returns the expected base offset, if known.
     pub(super) const fn next(&self) -> Option<Offset> {
         self.next
     }

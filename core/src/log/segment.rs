@@ -14,7 +14,6 @@ use super::{
     time_index::TIME_ENTRY_BYTES,
 };
 
-/// Which of a segment's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum FileKind {
     Log,
@@ -33,7 +32,6 @@ impl FileKind {
         }
     }
 
-    /// Returns the size of an entry of this index.
     pub(super) fn entry_bytes(self) -> u32 {
         let bytes = match self {
             Self::Log => unreachable!("batches vary in size"),
@@ -44,7 +42,6 @@ impl FileKind {
     }
 }
 
-/// Names a file of the segment that begins at `base`.
 pub(super) fn file_name(base: Offset, kind: FileKind) -> String {
     format!("{base:020}{}", kind.suffix())
 }
@@ -114,7 +111,6 @@ pub(super) enum Indexes {
     Broken,
 }
 
-/// One segment.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     /// Offset of its first record, and its name.
@@ -188,7 +184,6 @@ impl Segment {
         dir.join(&file_name(self.base, kind))
     }
 
-    /// Returns the largest timestamp, where it is known.
     pub(super) fn max_timestamp(&self) -> Option<MaxTimestamp> {
         match &self.indexes {
             Indexes::Memory(index) => Some(index.max()),
@@ -196,7 +191,6 @@ impl Segment {
         }
     }
 
-    /// Returns the indexes while they are in memory.
     pub(super) fn memory(&self) -> Option<&MemoryIndex> {
         match &self.indexes {
             Indexes::Memory(index) => Some(index),

@@ -16,7 +16,6 @@ pub(super) struct TimeEntry {
 }
 
 impl TimeEntry {
-    /// Decodes the first entry of `bytes`.
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let (timestamp, rest) = bytes.split_first_chunk::<8>()?;
         let (relative, _) = rest.split_first_chunk::<4>()?;

@@ -1,4 +1,4 @@
-//! The checkpoint files of a log directory, each replaced atomically, one replacement of each at a time.
+//! Replaces the checkpoint files of a log directory atomically, with at most one write per file in flight.
 
 use bytes::Bytes;
 
@@ -8,15 +8,15 @@ use crate::storage::{AtomicFile, Completion, FilePath, OpId, Owner, StorageFault
 /// One of the checkpoint files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckpointKind {
-    /// Recovery points.
+    /// Each log's recovery point, in `recovery-point-offset-checkpoint`.
     RecoveryPoint,
-    /// Log starts.
+    /// Each log's start offset, in `log-start-offset-checkpoint`.
     LogStart,
-    /// High watermarks.
+    /// Each partition's high watermark, in `replication-offset-checkpoint`.
     HighWatermark,
     /// The clean-shutdown marker: not a checkpoint, but written in the same way, last.
     CleanShutdown,
-    /// `meta.properties`: written once, and again when the cluster has a name.
+    /// `meta.properties`: written at the first start, and again once the cluster id is known.
     MetaProperties,
 }
 
@@ -69,8 +69,8 @@ impl Checkpoints {
         self.writing.push((kind, file));
     }
 
-    /// Writes the first `meta.properties` of a new directory. Nothing in there rests on it before it is durable, so a torn one
-    /// is known for what it is.
+    /// Writes the first `meta.properties` of a new directory. No data depends on it until it is durable, so startup can recognise
+    /// a torn write.
     pub fn write_identity(&mut self, storage: &mut StorageQueue, content: Bytes) {
         let kind = CheckpointKind::MetaProperties;
         let path = self.root.join(kind.file_name());
@@ -78,16 +78,16 @@ impl Checkpoints {
         self.writing.push((kind, file));
     }
 
-    /// Returns whether a completion belongs here.
+    /// Returns whether the operation is part of a checkpoint write.
     #[must_use]
     pub fn awaits(&self, id: OpId) -> bool {
         self.writing.iter().any(|(_, file)| file.awaits(id))
     }
 
-    /// Takes a completion; returns the file that is durably replaced now.
+    /// Handles a completion; returns the file whose replacement is now durable.
     ///
     /// # Errors
-    /// Names the file that could not be replaced, and why.
+    /// The file that could not be replaced, and the cause.
     pub fn on_completion(
         &mut self,
         storage: &mut StorageQueue,

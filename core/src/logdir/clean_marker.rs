@@ -1,7 +1,7 @@
 //! Removes the clean-shutdown marker.
 //!
-//! The marker vouches for the partitions, so its removal is durable before any of them is opened (B45). Until then it stays:
-//! a start that is rejected must not make the next one unclean.
+//! The marker lets partitions skip recovery, so its removal is durable before any of them is opened (B45). Until then it stays: a
+//! rejected start must not make the next one unclean.
 
 use super::files;
 use crate::storage::{

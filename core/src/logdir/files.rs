@@ -1,4 +1,4 @@
-//! The small files of a log directory, in Kafka's forms: `meta.properties` and the clean-shutdown marker.
+//! The file names of a log directory, and Kafka's formats for `meta.properties` and the clean-shutdown marker.
 
 use std::fmt::Write as _;
 
@@ -6,13 +6,13 @@ use bytes::Bytes;
 
 use crate::ids::{NodeId, Uuid};
 
-/// Name of the file that says whose directory this is.
+/// Name of the file with the cluster, node and directory ids.
 pub const META_PROPERTIES: &str = "meta.properties";
 /// Name of the clean-shutdown marker.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 /// Name of the checkpoint of recovery points.
 pub const RECOVERY_POINT: &str = "recovery-point-offset-checkpoint";
-/// Name of the file of synced marks; Kafka has none.
+/// Name of the flushed offset checkpoint; Kafka has none.
 pub const SYNCED_MARKS: &str = "synced-marks";
 /// Name of the journal; Kafka has none.
 pub const JOURNAL: &str = "journal";
@@ -21,12 +21,12 @@ pub const LOG_START: &str = crate::log::checkpoint::LOG_START_FILE;
 /// Name of the checkpoint of high watermarks.
 pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 
-/// Who owns a log directory (`meta.properties`, version 1).
+/// The identity of a log directory (`meta.properties`, version 1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// The cluster; none while this node has not found out yet which it belongs to.
+    /// The cluster id; `None` until this node has learned it.
     pub cluster_id: Option<String>,
-    /// The node.
+    /// The node that owns the directory.
     pub node_id: NodeId,
     /// This directory (KIP-858): another disk under the same path has another id.
     pub directory_id: Uuid,
@@ -38,13 +38,13 @@ pub enum MetaError {
     /// It is not text of `key=value` lines.
     #[error("{META_PROPERTIES} is not readable as `key=value` lines")]
     Unreadable,
-    /// A line is missing.
+    /// A required key is missing.
     #[error("{META_PROPERTIES} has no {0}")]
     Missing(&'static str),
-    /// A value makes no sense.
+    /// A value is malformed or unsupported.
     #[error("{META_PROPERTIES} has {key}={value}, which is not valid")]
     Invalid {
-        /// The key.
+        /// The name of the property.
         key: &'static str,
         /// The value found.
         value: String,
@@ -66,10 +66,10 @@ impl MetaProperties {
         Bytes::from(text)
     }
 
-    /// Reads Kafka's text form.
+    /// Parses Kafka's text format.
     ///
     /// # Errors
-    /// Says what is missing or wrong.
+    /// If the text is malformed, or a property is missing or invalid.
     pub fn parse(bytes: &[u8]) -> Result<Self, MetaError> {
         let text = std::str::from_utf8(bytes).map_err(|_| MetaError::Unreadable)?;
         let value = |wanted: &'static str| {
@@ -88,7 +88,7 @@ impl MetaProperties {
         let node = value("node.id")?;
         let node_id = node.parse().map_err(|_| invalid("node.id", node))?;
         let directory = value("directory.id")?;
-        // All zeros stand for no directory wherever one is named.
+        // The zero id is reserved for "no directory".
         let directory_id = Uuid::from_base64(&directory)
             .filter(|id| *id != Uuid::ZERO)
             .ok_or_else(|| invalid("directory.id", directory))?;

@@ -1,4 +1,4 @@
-//! Group commit: one sync covers what many logs wrote.
+//! Group commit: one sync operation covers the writes of many logs.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -8,17 +8,14 @@ use crate::{
     storage::{OpId, Owner, StorageQueue},
 };
 
-/// How many syncs may be under way at once: while one runs, what is written meanwhile gathers for the next.
-///
-/// Two overlap, so that a write that just missed one sync does not wait for the whole of it: but never two of one log. When one
-/// of two syncs of a file fails, the kernel tells only one of them, and the other would count records whose pages are gone
-/// (catalogue B43).
+/// Two syncs may overlap, so that a write that just missed one need not wait for it to finish. They never share a log: the kernel
+/// reports an error to only one of two concurrent fsyncs, and the other would treat lost pages as durable (B43).
 const IN_FLIGHT_MAX: usize = 2;
 
 /// Logs per sync. Submitting and completing a sync each take one turn of the event loop.
 const LOGS_MAX: usize = 1024;
 
-/// Gathers dirty logs and submits syncs; `K` names a log, `M` is what the log wants back when its sync is done.
+/// Collects dirty logs and submits their syncs. `K` identifies a log; `M` is a token that is returned when its sync completes.
 #[derive(Debug)]
 pub struct Flusher<K, M> {
     owner: Owner,
@@ -26,7 +23,7 @@ pub struct Flusher<K, M> {
     dirty: BTreeSet<K>,
     /// The dirty logs that are not busy, oldest first.
     ready: VecDeque<K>,
-    /// Logs that a sync under way covers.
+    /// Logs with a sync in flight.
     busy: BTreeSet<K>,
     in_flight: VecDeque<(OpId, Vec<(K, M)>)>,
 }
@@ -56,7 +53,6 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         }
     }
 
-    /// Returns whether an fsync in flight covers a log.
     pub(crate) fn is_busy(&self, log: K) -> bool {
         self.busy.contains(&log)
     }
@@ -71,7 +67,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
 
     /// Submits a sync of the dirty logs, as far as the limits allow.
     ///
-    /// `collect` adds a log's files and folders to the set and returns the log's mark; `None` when nothing needs a sync.
+    /// `collect` adds a log's files and directories to the set and returns its token, or `None` if it needs no sync.
     pub fn submit(
         &mut self,
         storage: &mut StorageQueue,
@@ -98,7 +94,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         self.in_flight.push_back((op, marks));
     }
 
-    /// Takes a completed sync; returns the marks it covers, `None` if it is not one of ours.
+    /// Returns the logs and tokens that a completed sync covers; `None` for an unrelated operation.
     pub fn on_completion(&mut self, op: OpId) -> Option<Vec<(K, M)>> {
         let at = self.in_flight.iter().position(|(id, _)| *id == op)?;
         let (_, marks) = self.in_flight.remove(at)?;
@@ -109,7 +105,7 @@ impl<K: Ord + Copy, M> Flusher<K, M> {
         Some(marks)
     }
 
-    /// Returns whether nothing is dirty and nothing under way.
+    /// Returns whether no log is dirty and no sync is in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.dirty.is_empty() && self.in_flight.is_empty()

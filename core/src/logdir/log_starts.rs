@@ -1,13 +1,13 @@
-//! Moves of log starts: durable in the checkpoint first, visible and effective afterwards.
+//! Tracks new log start offsets until their checkpoint is durable.
 //!
-//! A log start that readers have seen must never go back, not even by a power loss, so the checkpoint is written and synced
-//! before the log deletes anything.
+//! A log start offset that readers have seen must never decrease, even after a power loss. The checkpoint is therefore fsynced
+//! before the offset becomes visible and the log deletes anything.
 
 use std::collections::BTreeMap;
 
 use crate::ids::Offset;
 
-/// Log starts that are wanted, and those that are being made durable; `K` names a log.
+/// Log start offsets that are requested or being checkpointed; `K` identifies a log.
 #[derive(Debug)]
 pub struct LogStarts<K> {
     wanted: BTreeMap<K, Offset>,
@@ -24,7 +24,7 @@ impl<K: Ord + Copy> Default for LogStarts<K> {
 }
 
 impl<K: Ord + Copy> LogStarts<K> {
-    /// Asks for a log's start to move to an offset; it never moves back.
+    /// Requests a new log start offset. The highest request wins.
     pub fn want(&mut self, log: K, offset: Offset) {
         let wanted = self.wanted.entry(log).or_insert(offset);
         *wanted = offset.max(*wanted);
@@ -41,24 +41,24 @@ impl<K: Ord + Copy> LogStarts<K> {
         self.wanted.keys().copied()
     }
 
-    /// Takes what the next checkpoint will make durable.
+    /// Starts a checkpoint of all requested offsets.
     pub fn begin(&mut self) {
         debug_assert!(self.writing.is_empty(), "one checkpoint at a time");
         self.writing = std::mem::take(&mut self.wanted);
     }
 
-    /// Returns the start that the checkpoint under way gives a log, where it moves one.
+    /// Returns a log's new start offset in the checkpoint being written, if it has one.
     #[must_use]
     pub fn moved(&self, log: K) -> Option<Offset> {
         self.writing.get(&log).copied()
     }
 
-    /// Takes the moves that are durable now.
+    /// Completes the checkpoint, and returns the offsets that are now durable.
     pub fn finish(&mut self) -> BTreeMap<K, Offset> {
         std::mem::take(&mut self.writing)
     }
 
-    /// Forgets a log that is gone.
+    /// Drops the entries of a removed log.
     pub fn forget(&mut self, log: K) {
         self.wanted.remove(&log);
         self.writing.remove(&log);

@@ -1,4 +1,4 @@
-//! A log directory as a whole: its owner, its start, its checkpoints, its group commit, its end.
+//! The state that all logs of a log directory share: identity, startup, checkpoints, group commit and the journal.
 
 mod checkpoints;
 mod clean_marker;

@@ -1,4 +1,4 @@
-//! The start of a log directory: whose it is, whether it was left in good order, and what its checkpoints say.
+//! Reads a log directory at startup: its identity, clean-shutdown marker and checkpoints.
 
 use bytes::Bytes;
 
@@ -20,10 +20,10 @@ use crate::{
 /// Larger small files cannot be valid: 100,000 partitions with names of 249 characters fit.
 const SMALL_FILE_BYTES_MAX: u32 = 32 * 1024 * 1024;
 
-/// Where `meta.properties` may have been prepared.
+/// The temporary file of an atomic replacement.
 const META_PROPERTIES_NEW: &str = "meta.properties.tmp";
 
-/// What some file systems have at their top.
+/// Some file systems create this in their root.
 const LOST_AND_FOUND: &str = "lost+found";
 
 const NAMES: [&str; 7] = [
@@ -36,10 +36,10 @@ const NAMES: [&str; 7] = [
     IDENTITY_BACKUP,
 ];
 
-/// What was found in a log directory.
+/// The contents of a log directory at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// `meta.properties`; `None` in a directory that was never used, also where the first start ended while it wrote that file.
+    /// `meta.properties`; `None` in an unused directory, or if the first start crashed while writing the file.
     pub meta: Option<MetaProperties>,
     /// Broker epoch of a valid clean-shutdown marker.
     pub clean: Option<i64>,
@@ -49,14 +49,14 @@ pub struct Found {
     pub log_starts: Option<Bytes>,
     /// Raw checkpoint of high watermarks.
     pub high_watermarks: Option<Bytes>,
-    /// Raw synced marks.
+    /// Raw checkpoint of flushed offsets.
     pub synced_marks: Option<Bytes>,
     /// Everything in the directory, in the order of names.
     pub entries: Vec<DirEntry>,
 }
 
 impl Found {
-    /// Returns whether the directory holds something of this name.
+    /// Returns whether the directory has an entry with this name.
     #[must_use]
     pub fn has(&self, name: &str) -> bool {
         let found = |entry: &DirEntry| entry.name.as_str().cmp(name);
@@ -70,18 +70,18 @@ pub enum StartError {
     /// The storage failed.
     #[error("{path}: {fault}")]
     Fault {
-        /// What was read or written.
+        /// The path of the failed operation.
         path: FilePath,
-        /// How it failed.
+        /// The storage error.
         fault: StorageFault,
     },
-    /// `meta.properties` is damaged.
+    /// `meta.properties` is corrupt.
     #[error(transparent)]
     Meta(#[from] files::MetaError),
     /// A small file is larger than any valid one.
     #[error("{path} is too large to be valid")]
     TooLarge {
-        /// The file.
+        /// The path of the oversized file.
         path: FilePath,
     },
 }
@@ -107,7 +107,7 @@ pub struct Startup {
     root: FilePath,
     /// The first directory that holds a partition's files.
     partition: Option<String>,
-    /// Whether this node is its own whole quorum, and so may have begun its metadata log beside its identity.
+    /// This node is the only voter, so it may create its metadata log concurrently with `meta.properties`.
     is_alone: bool,
     step: Step,
     found: Found,
@@ -135,10 +135,10 @@ impl Startup {
         }
     }
 
-    /// Takes a completion; returns what was found once everything is read.
+    /// Handles a completion; returns the directory's contents once all reads are done.
     ///
     /// # Errors
-    /// The directory cannot be used, for the reason given.
+    /// If the directory cannot be used.
     pub fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
@@ -149,7 +149,7 @@ impl Startup {
             Step::Reading { .. } => self.on_read(storage, completion),
             Step::Probing(op, at) if *op == completion.id => {
                 let at = *at;
-                // A directory that cannot be listed is somebody else's, or fails again when its partition opens.
+                // A directory that cannot be listed is not Seedlog's, or fails again when its partition opens.
                 if matches!(completion.result, Ok(OpResult::Listing(entries)) if entries.iter().any(is_log_file))
                 {
                     self.partition = Some(self.found.entries[at].name.clone());
@@ -268,8 +268,8 @@ impl Startup {
         self.backup = backup.as_deref().and_then(identity_backup::parse);
         self.found.meta = match meta.as_deref().map(MetaProperties::parse) {
             Some(Ok(meta)) => Some(meta),
-            // The first start ended while it wrote the file: nothing was built on it but, perhaps, a metadata log that was not
-            // founded either, which its own start sees to.
+            // The first start crashed while writing the file. At most a metadata log exists, which was not bootstrapped either and
+            // handles that in its own startup.
             Some(Err(_)) if self.holds_nothing_else() => None,
             Some(Err(_)) if self.backup.is_some() => None,
             Some(Err(error)) => return Err(error.into()),
@@ -283,8 +283,7 @@ impl Startup {
         Ok(self.probe_from(storage, 0))
     }
 
-    /// Returns whether the directory holds nothing that this node, or an earlier one, has put there after `meta.properties`, or
-    /// beside it.
+    /// Returns whether the directory has only entries that can exist before `meta.properties` is durable.
     fn holds_nothing_else(&self) -> bool {
         let is_nothing = |name: &str| {
             matches!(

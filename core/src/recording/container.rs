@@ -1,7 +1,7 @@
-//! The file: a magic text, the version in two bytes, and blocks that together hold one zstd stream of entries.
+//! The file format of a recording: a magic text, a two-byte version, and blocks that together hold one zstd stream of entries.
 //!
-//! A block starts with its length, the CRC-32C of that length, and the CRC-32C of its content. The first checksum tells a corrupt
-//! length from a file that was cut off.
+//! A block starts with its length, the CRC-32C of that length, and the CRC-32C of its content. The first checksum distinguishes a
+//! corrupt length from a truncated file.
 
 use std::{
     fmt,

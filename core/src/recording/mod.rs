@@ -45,15 +45,15 @@ pub enum Entry {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Call {
-    /// `handle`.
+    /// An input passed to `handle`.
     Input(Now, Input),
-    /// `handle_prevalidated`.
+    /// A Produce request passed to `handle_prevalidated`.
     Prevalidated(Now, ConnectionId, CompressedProduce),
-    /// `on_peer_certificate`.
+    /// A TLS handshake reported with `on_peer_certificate`.
     PeerCertificate(ConnectionId, String),
-    /// `set_volume`.
+    /// The volume's total and usable bytes, passed to `set_volume`.
     Volume(u64, u64),
-    /// `on_fsync_progress`.
+    /// A call of `on_fsync_progress`.
     FsyncProgress(u64),
     /// `set_token_keys`, with the keys as a JSON Web Key Set.
     TokenKeys(Instant, usize, String),
@@ -63,7 +63,7 @@ pub enum Call {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// The file is something else.
+    /// The file is not a recording.
     #[error("not a Seedlog recording")]
     Foreign,
     /// Another release wrote it.

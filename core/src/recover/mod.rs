@@ -40,7 +40,7 @@ pub enum FileChange {
     Remove(FilePath),
 }
 
-/// What an operation would lose and change.
+/// The file changes of a recovery operation, and a report of the data that it would lose.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     report: Vec<String>,
@@ -68,7 +68,7 @@ impl Plan {
         &self.changes
     }
 
-    /// Returns what the operator does after the changes.
+    /// Returns the instruction for the operator to follow after the changes.
     #[must_use]
     pub fn next_step(&self) -> &str {
         &self.next_step

@@ -172,7 +172,7 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// Opens the log as the truncation would leave it. Returns false if it is still corrupt, and the next attempt asks for less.
+    /// Opens the log as the truncation would leave it. Returns false if it is still corrupt; the next attempt then retains less.
     ///
     /// Recovery is stricter below the flushed offset, so that is lowered no further than to the base of a corrupt segment.
     fn attempt(&mut self, perform: Perform<'_>) -> Result<bool, RecoverError> {

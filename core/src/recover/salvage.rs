@@ -1,4 +1,4 @@
-//! Gives a node with a corrupt metadata log and no quorum to fetch from a new log, as a forced quorum of one.
+//! Rebuilds a corrupt metadata log from its intact records when there is no quorum to fetch from. The node becomes the only voter.
 
 use std::collections::BTreeMap;
 
@@ -170,7 +170,7 @@ impl StoppedNode {
                 continue;
             };
             let count = match self.image.topic_by_id(topic_id) {
-                // A copy that somebody made.
+                // A manual copy of another topic's directory.
                 Some(topic) if *topic.name() != name.topic => continue,
                 Some(topic) => topic.partition_count(),
                 None => self

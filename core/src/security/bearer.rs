@@ -32,15 +32,15 @@ pub trait TokenVerifier: fmt::Debug + Send + Sync + RefUnwindSafe {
 pub struct Claims {
     /// The user name.
     pub subject: Option<String>,
-    /// `iss`.
+    /// The issuer claim, `iss`.
     pub issuer: Option<String>,
-    /// `aud`.
+    /// The audience claim, `aud`.
     pub audiences: Vec<String>,
-    /// `iat`.
+    /// When the token was issued: `iat`.
     pub issued_ms: Option<i64>,
-    /// `nbf`.
+    /// When the token becomes valid: `nbf`.
     pub not_before_ms: Option<i64>,
-    /// `exp`.
+    /// When the token expires: `exp`.
     pub expires_ms: Option<i64>,
 }
 

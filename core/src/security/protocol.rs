@@ -7,14 +7,14 @@ use crate::config::OverrideMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SecurityProtocol {
-    /// `PLAINTEXT`.
+    /// `PLAINTEXT`: no encryption or authentication.
     #[default]
     Plaintext = 0,
-    /// `SSL`.
+    /// `SSL`: TLS, optionally with client certificates.
     Ssl = 1,
-    /// `SASL_PLAINTEXT`.
+    /// `SASL_PLAINTEXT`: SASL without encryption.
     SaslPlaintext = 2,
-    /// `SASL_SSL`.
+    /// `SASL_SSL`: SASL over TLS.
     SaslSsl = 3,
 }
 

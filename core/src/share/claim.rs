@@ -23,7 +23,7 @@ pub(super) fn suspect_threshold(limit: i16) -> i16 {
 /// Offsets that a fetch has reserved, and the number of this delivery.
 pub(crate) type Acquired = (Range<Offset>, i16);
 
-/// What one fetch may still reserve in one partition.
+/// The remaining allowance of one fetch in one partition.
 #[derive(Debug)]
 pub(crate) struct Claim {
     fetch: u64,

@@ -81,7 +81,6 @@ impl Span {
         self.deliveries -= 1;
     }
 
-    /// Returns what its current or next delivery needs.
     fn isolation(&self, settings: &ShareSettings) -> Isolation {
         let failures = match self.state {
             State::Available | State::Reserved(_) => self.deliveries,

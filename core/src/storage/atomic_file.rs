@@ -1,13 +1,13 @@
-//! Replaces a small file so that a crash leaves the old content or the new, never a mixture and never neither.
+//! Reads small files, and replaces them atomically: a crash leaves either the old content or the new.
 
 use bytes::Bytes;
 
 use super::{Completion, SyncTarget, WriteData};
 use super::{FileId, FileOp, FilePath, Generation, OpId, Owner, StorageFault, StorageQueue};
 
-/// The replacement of one file: write `<name>.tmp`, sync it, rename it over the file, sync the folder.
+/// The replacement of one file: write `<name>.tmp`, fsync it, rename it over the file, fsync the directory.
 ///
-/// The owner feeds completions in until [`AtomicFile::on_completion`] says that the new content is durable.
+/// The owner passes completions to [`AtomicFile::on_completion`] until the new content is durable.
 #[derive(Debug)]
 pub struct AtomicFile {
     owner: Owner,
@@ -38,7 +38,7 @@ impl AtomicFile {
         Self::start_under(storage, owner, path, temporary, content)
     }
 
-    /// Starts to replace `path` by `content`, which is prepared under the name `temporary` in the same folder.
+    /// Starts to replace `path` with `content`, using the file `temporary` in the same directory.
     pub fn start_under(
         storage: &mut StorageQueue,
         owner: Owner,
@@ -65,10 +65,10 @@ impl AtomicFile {
         }
     }
 
-    /// Starts to write `path` where there is no such file yet, with one sync of file and folder together instead of two in a row.
+    /// Starts to write a file that does not exist yet, with one sync of the file and its directory instead of two in sequence.
     ///
-    /// A crash leaves no file, or one that is empty or torn: whoever reads it must take that for none, and may do so only
-    /// where nothing rests on the file yet.
+    /// A crash may leave the file missing, empty or torn. The reader must treat all three as missing, which is safe only while no
+    /// other data depends on the file.
     pub fn start_first(
         storage: &mut StorageQueue,
         owner: Owner,
@@ -80,7 +80,7 @@ impl AtomicFile {
         first
     }
 
-    /// Returns the name under which new content is prepared; a leftover of it means nothing.
+    /// Returns the path of the temporary file. A stale one is harmless.
     #[must_use]
     pub fn temporary(path: &FilePath) -> FilePath {
         path.parent().join(&format!("{}.tmp", path.name()))
@@ -118,7 +118,7 @@ impl AtomicFile {
             return Err(fault);
         }
         let (next, op) = match self.step {
-            // A leftover may be longer than the new content.
+            // A stale temporary file may be longer than the new content.
             Step::Open => (
                 Step::Cut,
                 FileOp::Truncate {
@@ -193,7 +193,7 @@ impl AtomicFile {
     }
 }
 
-/// The reading of one small file as a whole.
+/// Reads a whole small file.
 #[derive(Debug)]
 pub struct ReadFile {
     owner: Owner,
@@ -203,7 +203,7 @@ pub struct ReadFile {
     len_max: u32,
 }
 
-/// How the reading of a small file went on.
+/// The state of a [`ReadFile`] after a completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReadProgress {
     /// Another completion is needed.
@@ -242,7 +242,7 @@ impl ReadFile {
         self.file
     }
 
-    /// Returns whether a completion belongs to this reading.
+    /// Returns whether a completion belongs to this read.
     #[must_use]
     pub fn awaits(&self, id: OpId) -> bool {
         self.waiting_for == id

@@ -1,7 +1,6 @@
-//! Checks of the storage contract, for every host that performs [`FileOp`]s: real files and the simulated disk run the same
-//! ones, so that the two cannot drift apart.
+//! Conformance checks for hosts that perform [`FileOp`]s. Real files and the simulated disk both run them, so they cannot diverge.
 //!
-//! Each check gets an empty log directory, numbered 0, and panics with what is wrong.
+//! Each check gets an empty log directory with id 0, and panics on a violation.
 
 use std::fmt::Debug;
 
@@ -12,14 +11,13 @@ use super::{
     LogDirId, OpResult, Owner, StorageFault, StorageOp, StorageQueue, SyncTarget, WriteData,
 };
 
-/// A host under check.
+/// The storage implementation under test.
 pub trait Host {
-    /// Submits the operations in order, without waiting in between, and returns their completions in the order in which they
-    /// came, once all have.
+    /// Submits the operations in order without waiting, and returns all their completions in order of arrival.
     fn run(&mut self, ops: Vec<StorageOp>) -> Vec<Completion>;
 }
 
-/// A check: panics with what is wrong with the host.
+/// A check that panics if the host violates the contract.
 pub type Check = fn(&mut dyn Host);
 
 /// All checks by name, each to be run on an empty log directory of its own.
@@ -103,7 +101,6 @@ pub const CHECKS: &[(&str, Check)] = &[
     ),
 ];
 
-/// A host together with the queue from which its operations are numbered.
 struct Bench<'h> {
     host: &'h mut dyn Host,
     queue: StorageQueue,
@@ -148,12 +145,11 @@ impl<'h> Bench<'h> {
         let path = path.clone();
         match self.run(FileOp::Open { file, path, create }) {
             Ok(OpResult::Opened { len }) => Ok((file, len)),
-            Ok(other) => panic!("an open answered with {other:?}"),
+            Ok(other) => panic!("an open returned {other:?}"),
             Err(fault) => Err(fault.kind),
         }
     }
 
-    /// Creates a file that holds `bytes`.
     fn file(&mut self, path: &FilePath, bytes: &[u8]) -> FileId {
         let opened = self.open(path, true);
         let (file, _) = opened.unwrap_or_else(|kind| panic!("{path} cannot be created: {kind:?}"));
@@ -168,7 +164,7 @@ impl<'h> Bench<'h> {
     fn read(&mut self, file: FileId, at: u64, len: u32) -> Bytes {
         match self.run(FileOp::Read { file, at, len }) {
             Ok(OpResult::Data(bytes)) => bytes,
-            other => panic!("a read of {len} bytes at {at} answered with {other:?}"),
+            other => panic!("a read of {len} bytes at {at} returned {other:?}"),
         }
     }
 
@@ -178,7 +174,7 @@ impl<'h> Bench<'h> {
                 entries.sort_by(|a, b| a.name.cmp(&b.name));
                 entries
             }
-            other => panic!("listing {dir} answered with {other:?}"),
+            other => panic!("listing {dir} returned {other:?}"),
         }
     }
 }
@@ -307,7 +303,7 @@ fn truncation_cuts_and_extends(host: &mut dyn Host) {
     assert_eq!(
         &bench.read(file, 0, 100)[..],
         b"0123\0\0\0\0",
-        "cut bytes stay gone"
+        "truncated bytes do not reappear"
     );
     bench.done(FileOp::Truncate { file, len: 0 });
     assert_eq!(bench.read(file, 0, 100).len(), 0);
@@ -368,7 +364,7 @@ fn renamed_file_stays_bound(host: &mut dyn Host) {
 fn renamed_folder_keeps_its_files_bound(host: &mut dyn Host) {
     let mut bench = Bench::new(host);
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
-    // A neighbour whose name begins alike must not move along.
+    // A sibling with the same name prefix must not be renamed.
     let neighbour = root().join("orders-01");
     bench.done(FileOp::CreateDir { dir: from.clone() });
     bench.done(FileOp::CreateDir {
@@ -465,7 +461,7 @@ fn sync_of_nothing_completes(host: &mut dyn Host) {
     bench.done(FileOp::Sync { files, dirs });
 }
 
-/// A sync covers what had completed before it; what follows on the same files neither waits for it nor harms it.
+/// A sync covers the operations that completed before it. Later ones on the same files neither wait for it nor affect it.
 fn sync_does_not_hold_back_what_follows(host: &mut dyn Host) {
     let mut bench = Bench::new(host);
     let file = bench.file(&root().join("log"), b"first");
@@ -484,7 +480,7 @@ fn sync_does_not_hold_back_what_follows(host: &mut dyn Host) {
     }
 }
 
-/// A folder may be renamed, and removed, while a sync that names it is under way.
+/// A directory may be renamed or removed while its sync is in flight.
 fn sync_finds_a_moved_folder(host: &mut dyn Host) {
     let mut bench = Bench::new(host);
     let (from, to) = (root().join("orders-0"), root().join("orders-0.deleted"));
@@ -531,7 +527,7 @@ fn operations_on_one_file_keep_their_order(host: &mut dyn Host) {
         ops.push(FileOp::Truncate { file, len: 8 });
     }
     let mut completions = bench.run_all(ops);
-    // A read may end after what follows it and changes none of its bytes.
+    // A read may complete after later operations that change none of its bytes.
     let changes = completions
         .iter()
         .filter(|done| done.result == Ok(OpResult::Done));

@@ -1,17 +1,16 @@
-//! The storage boundary: the core decides every byte on disk, a driver only performs [`FileOp`]s.
+//! The storage boundary: the core decides every byte on disk, and a driver only performs [`FileOp`]s.
 //!
-//! A machine submits operations to the [`StorageQueue`]; the broker hands them to its driver as outputs and routes each
-//! [`Completion`] back to the machine that owns it. What the host must guarantee, in production and in simulation alike:
+//! A state machine submits operations to the [`StorageQueue`]. The broker passes them to its driver and routes each [`Completion`]
+//! back to its owner. In production and in simulation, the host must guarantee:
 //!
-//! 1. Operations on one file take effect in the order of their submission, and complete in that order. A [`FileOp::Sync`]
-//!    stands outside this order: what follows it does not wait for it. A [`FileOp::Read`] may complete after what follows it and
-//!    changes none of its bytes.
-//! 2. Operations on different files, or on folders, are not ordered. A machine that needs an order waits for a completion.
-//! 3. A [`FileOp::Sync`] makes durable at least what had *completed* on the named files before it was submitted, and the
-//!    entries (creations, renames, removals) of the named folders that had completed before it. Nothing else is durable:
-//!    not even the existence of a file whose folder was never synced.
-//! 4. Every operation completes exactly once, with its result or with a [`StorageFault`]. It may take any time.
-//! 5. After a failed `Sync` the host has forgotten which bytes are durable; the core gives up that log directory.
+//! 1. Operations on one file take effect and complete in submission order. A [`FileOp::Sync`] is exempt: later operations do not
+//!    wait for it. A [`FileOp::Read`] may complete after later operations that change none of its bytes.
+//! 2. Operations on different files, or on directories, are unordered. A caller that needs an order waits for a completion.
+//! 3. A [`FileOp::Sync`] makes durable at least the operations that had *completed* before its submission: changes to the named
+//!    files, and creations, renames and removals in the named directories. Nothing else is durable, not even the existence of a
+//!    file whose directory was never synced.
+//! 4. Every operation completes exactly once, with its result or a [`StorageFault`]. It may take any time.
+//! 5. After a failed `Sync` it is unknown which bytes are durable, so the core takes that log directory offline.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 
@@ -30,14 +29,14 @@ pub use op::{
 };
 pub use part::{FileRange, Frame, Head, Part, WriteData};
 
-/// How long a full disk is left alone before something is tried again, milliseconds.
+/// The backoff before a retry on a full disk.
 pub(crate) const FULL_DISK_PAUSE_MS: u64 = 1_000;
 
 /// One of the broker's data directories (`log.dirs`), by its position in the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogDirId(pub u16);
 
-/// A file or folder below a log directory; cheap to clone.
+/// The path of a file or directory within a log directory; cheap to clone.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FilePath {
     dir: LogDirId,
@@ -45,7 +44,7 @@ pub struct FilePath {
 }
 
 impl FilePath {
-    /// Names the log directory itself.
+    /// Returns the path of the log directory itself.
     #[must_use]
     pub fn root(dir: LogDirId) -> Self {
         Self {
@@ -54,7 +53,7 @@ impl FilePath {
         }
     }
 
-    /// Names an entry of this folder.
+    /// Returns the path of an entry in this directory.
     #[must_use]
     pub fn join(&self, name: &str) -> Self {
         let path = if self.path.is_empty() {
@@ -68,7 +67,7 @@ impl FilePath {
         }
     }
 
-    /// Returns the folder that holds this entry; the root holds itself.
+    /// Returns the parent directory; the root is its own parent.
     #[must_use]
     pub fn parent(&self) -> Self {
         let path = self.path.rsplit_once('/').map_or("", |(parent, _)| parent);
@@ -119,7 +118,7 @@ impl fmt::Debug for FilePath {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FileId(pub u64);
 
-/// How often a file was truncated; a promise about bytes of an earlier generation is void.
+/// Counts a file's truncations. Ranges and syncs of an earlier generation are invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Generation(pub u32);
 
@@ -128,14 +127,14 @@ pub struct Generation(pub u32);
 pub struct Owner(pub u32);
 
 impl Owner {
-    /// Nobody waits for the completion: a close, a removal whose failure changes nothing.
+    /// Discards the completion, as for a close or a best-effort removal.
     pub const NOBODY: Self = Self(0);
 }
 
 /// A submitted operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId {
-    /// Who gets the completion.
+    /// The recipient of the completion.
     pub owner: Owner,
     /// Counts all operations of this incarnation.
     pub seq: u64,
@@ -172,14 +171,13 @@ impl StorageQueue {
         self.ops.pop_front()
     }
 
-    /// Returns whether nothing waits to be handed to the driver.
+    /// Returns whether the driver has taken all operations.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
     }
 }
 
-/// An empty byte string, for results that carry nothing.
 pub(crate) const EMPTY: Bytes = Bytes::new();
 
 #[cfg(test)]

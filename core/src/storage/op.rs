@@ -9,67 +9,67 @@ use super::{FileId, FilePath, Generation, OpId, WriteData};
 /// An operation together with the id under which it will complete.
 #[derive(Clone, Debug)]
 pub struct StorageOp {
-    /// Where the completion goes.
+    /// Identifies the completion and its recipient.
     pub id: OpId,
-    /// What to do.
+    /// The operation to perform.
     pub op: FileOp,
 }
 
-/// What a driver can do with files. It never interprets a byte.
+/// A file system operation. The driver never interprets file contents.
 #[derive(Clone, Debug)]
 pub enum FileOp {
-    /// Lists the entries of a folder, in any order; [`FaultKind::NotFound`] when it does not exist.
+    /// Lists a directory in any order; [`FaultKind::NotFound`] if it does not exist.
     List {
-        /// The folder.
+        /// The directory to list.
         dir: FilePath,
     },
-    /// Creates a folder; fine if it exists. Its parent must exist.
+    /// Creates a directory unless it exists. Its parent must exist.
     CreateDir {
-        /// The folder.
+        /// The directory to create.
         dir: FilePath,
     },
-    /// Binds `file` to a path and answers with the file's length.
+    /// Binds `file` to a path and returns the file's length.
     Open {
         /// The id by which later operations name the file.
         file: FileId,
-        /// Where it is.
+        /// The path to open.
         path: FilePath,
         /// Whether to create it when missing; else [`FaultKind::NotFound`].
         create: bool,
     },
     /// Writes bytes at a position; a gap before it reads as zeros. All bytes are written or the operation fails.
     Write {
-        /// The file.
+        /// The open file to write to.
         file: FileId,
         /// Position of the first byte.
         at: u64,
-        /// The bytes.
+        /// The bytes to write.
         data: WriteData,
     },
-    /// Reads bytes; fewer than asked for only at the end of the file.
+    /// Reads bytes. A read is short only at the end of the file.
     Read {
-        /// The file.
+        /// The open file to read from.
         file: FileId,
         /// Position of the first byte.
         at: u64,
-        /// How many at most.
+        /// The maximum number of bytes.
         len: u32,
     },
-    /// Cuts or extends (with zeros) the file to a length.
+    /// Truncates the file, or extends it with zeros.
     Truncate {
-        /// The file.
+        /// The open file to resize.
         file: FileId,
         /// Its new length.
         len: u64,
     },
-    /// Makes files' contents and lengths, and folders' entries, durable; fails as a whole if any part fails.
+    /// Fsyncs file contents, file lengths and directory entries; fails as a whole if any part fails.
     Sync {
-        /// The files.
+        /// The files whose contents must become durable.
         files: Vec<SyncTarget>,
-        /// The folders whose entries must survive.
+        /// The directories whose entries must become durable.
         dirs: Vec<FilePath>,
     },
-    /// Renames a file or folder, replacing a file at the destination. Open files below it stay bound.
+    /// Renames a file or directory, replacing a file at the destination. Open file ids stay valid.
     Rename {
         /// The present path.
         from: FilePath,
@@ -78,23 +78,23 @@ pub enum FileOp {
     },
     /// Removes a file; open ids of it can still be read until closed. [`FaultKind::NotFound`] when missing.
     Remove {
-        /// The file.
+        /// The file to remove.
         path: FilePath,
     },
-    /// Removes a folder with all it holds; fine if missing.
+    /// Removes a directory recursively; succeeds if it is missing.
     RemoveDir {
-        /// The folder.
+        /// The directory to remove.
         dir: FilePath,
     },
-    /// Forgets a file id.
+    /// Closes an open file.
     Close {
-        /// The file.
+        /// The id to release.
         file: FileId,
     },
 }
 
 impl FileOp {
-    /// Returns the one file whose content an operation reads or changes; a sync has many, and a folder's operation none.
+    /// Returns the one file whose content an operation reads or changes; `None` for a sync or a directory operation.
     #[must_use]
     pub const fn file(&self) -> Option<FileId> {
         match self {
@@ -113,37 +113,37 @@ impl FileOp {
     }
 }
 
-/// A file to sync, and the generation for which the caller counts the result.
+/// A file to fsync, and the generation to which the result applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SyncTarget {
-    /// The file.
+    /// The id of the open file.
     pub file: FileId,
     /// Its generation when the sync was submitted.
     pub generation: Generation,
 }
 
-/// The end of an operation.
+/// The driver's report that an operation has finished.
 #[derive(Clone, Debug)]
 pub struct Completion {
-    /// Which operation.
+    /// The id assigned at submission.
     pub id: OpId,
-    /// How it ended.
+    /// The result, or the storage error.
     pub result: Result<OpResult, StorageFault>,
 }
 
-/// What a successful operation answers with.
+/// The result of a successful operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
-    /// Nothing but success.
+    /// Success without a value.
     Done,
-    /// Entries of a listed folder.
+    /// The entries of a listed directory.
     Listing(Vec<DirEntry>),
     /// Length of the opened file.
     Opened {
         /// Bytes in the file.
         len: u64,
     },
-    /// Bytes read.
+    /// The bytes that a read returned.
     Data(Bytes),
 }
 
@@ -158,31 +158,31 @@ impl OpResult {
     }
 }
 
-/// An entry of a folder.
+/// An entry of a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirEntry {
-    /// Its name within the folder.
+    /// Its name within the directory.
     pub name: String,
-    /// File or folder.
+    /// Whether it is a file or a directory.
     pub kind: EntryKind,
 }
 
-/// What an entry is.
+/// The type of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A regular file of this many bytes.
+    /// A regular file.
     File {
-        /// Its length.
+        /// Its length in bytes.
         len: u64,
     },
-    /// A folder.
+    /// A subdirectory of the listed directory.
     Dir,
 }
 
-/// The world failed an operation.
+/// The I/O error of a failed operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StorageFault {
-    /// In what way.
+    /// The category of the error.
     pub kind: FaultKind,
     /// The operating system's error number, 0 when there is none.
     pub os_code: i32,
@@ -196,10 +196,10 @@ impl StorageFault {
     }
 }
 
-/// Ways in which storage fails, as far as the core decides by them.
+/// The categories of I/O error that the core distinguishes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FaultKind {
-    /// The file or folder does not exist.
+    /// The file or directory does not exist.
     NotFound,
     /// No space left, or a quota reached.
     NoSpace,

@@ -1,4 +1,4 @@
-//! Bytes on their way to a file or a socket, shared instead of copied.
+//! Zero-copy buffers and file ranges for writes to files and sockets.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// No bytes.
+    /// A head of length zero.
     pub const EMPTY: Self = Self {
         bytes: [0; 64],
         len: 0,
@@ -42,15 +42,15 @@ impl fmt::Debug for Head {
     }
 }
 
-/// What a write puts into a file: a short head (a patched batch header), then a shared body.
+/// The payload of a write: a short head (a patched batch header), then a shared body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct WriteData {
     /// The first bytes.
     pub head: Head,
-    /// The rest.
+    /// The bytes that follow the head.
     pub body: Bytes,
-    /// Whether the write is to fail with [`FaultKind::NoSpace`](super::FaultKind) once the disk is all but full: what frees space has to
-    /// write first.
+    /// Whether the write fails with [`FaultKind::NoSpace`](super::FaultKind) on a nearly full disk. This reserves room for the
+    /// writes that freeing space requires.
     pub leaves_reserve: bool,
 }
 
@@ -84,16 +84,16 @@ impl fmt::Debug for WriteData {
     }
 }
 
-/// Bytes of a file, pinned by its generation: a truncation in between makes the range void.
+/// A byte range in one generation of a file. A truncation invalidates it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileRange {
-    /// The file.
+    /// The open file that holds the bytes.
     pub file: FileId,
-    /// The generation for which the range was promised.
+    /// The file's generation when the range was created.
     pub generation: Generation,
     /// Position of the first byte.
     pub at: u64,
-    /// How many bytes; the file holds them all.
+    /// The length of the range, which lies entirely within the file.
     pub len: u32,
 }
 
@@ -143,9 +143,9 @@ impl fmt::Debug for Part {
 /// One whole frame to send, its length prefix included.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// One piece: every answer but a fetch's.
+    /// One buffer, as for every response except Fetch.
     Whole(Bytes),
-    /// Several pieces in order: a head and slices of logs.
+    /// A sequence of encoded fields and log slices.
     Parts(Vec<Part>),
 }
 

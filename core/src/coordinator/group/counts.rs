@@ -1,8 +1,7 @@
-//! A multiset.
+//! A multiset that counts the members which refer to each key.
 
 use std::{borrow::Borrow, collections::BTreeMap};
 
-/// How many members refer to each key.
 #[derive(Debug)]
 pub(super) struct Counts<K>(BTreeMap<K, usize>);
 

@@ -112,7 +112,7 @@ impl Settings {
     }
 }
 
-/// Those that KIP-848 and share groups each have.
+/// The settings that exist for both consumer groups (KIP-848) and share groups.
 #[derive(Debug)]
 pub(super) struct ProtocolSettings {
     pub(super) max_size: usize,

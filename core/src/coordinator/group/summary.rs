@@ -1,4 +1,4 @@
-//! Copies of groups for monitoring.
+//! Snapshots of groups for monitoring.
 
 use std::sync::Arc;
 

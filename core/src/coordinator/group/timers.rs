@@ -17,7 +17,6 @@ pub(super) enum Timer {
     Sync(Id),
 }
 
-/// A group and one of its timers.
 type Key = (Id, Timer);
 
 #[derive(Debug, Default)]

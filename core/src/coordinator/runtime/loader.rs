@@ -44,7 +44,6 @@ enum Read {
     Done(Result<FetchSlice, ReadError>),
 }
 
-/// A load in progress.
 #[derive(Debug)]
 pub(super) struct Loader {
     next: Offset,

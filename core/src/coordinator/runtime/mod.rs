@@ -29,7 +29,7 @@ use crate::{
     time::Instant,
 };
 
-/// What distinguishes one coordinator from another, besides its shard.
+/// The runtime settings that differ between coordinators.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Config {
     pub(super) topic: &'static str,
@@ -84,7 +84,7 @@ pub(super) struct Runtime<S: Shard> {
     resources: Resources<S::Task>,
     shards: BTreeMap<i32, Box<Hosted<S>>>,
     dirty: BTreeSet<i32>,
-    /// The earliest deadline of any shard, cached because the host asks for it after every input.
+    /// The earliest deadline of any shard, cached because the host polls it after every input.
     deadline: Option<Instant>,
     is_stopped: bool,
 }

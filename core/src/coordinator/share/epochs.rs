@@ -1,4 +1,4 @@
-//! The log that a state describes. After an unclean election, the same offsets may hold other records.
+//! Detects by leader epochs that share state refers to truncated records, whose offsets an unclean election may have reused.
 
 use crate::ids::{Epoch, Offset};
 

@@ -47,7 +47,7 @@ use crate::{
 pub struct SharePartitionSummary {
     /// The group id.
     pub group: Arc<str>,
-    /// The partition.
+    /// The partition that the group consumes.
     pub partition: TopicPartition,
     /// All records below this offset are complete.
     pub start_offset: Offset,

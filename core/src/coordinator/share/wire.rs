@@ -311,7 +311,6 @@ pub(super) fn response(api: ApiKey, outcomes: &[(PartitionId, Outcome)]) -> Resp
     }
 }
 
-/// Turns an error code into a result.
 pub(super) fn checked(code: i16) -> Result<(), ErrorCode> {
     match ErrorCode::from_code(code) {
         Some(ErrorCode::None) => Ok(()),

@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! | --- | --- |
-//! | `rules` | the permissions that each API needs; removes denied entries from the request |
+//! | `permissions` | the permissions that each API needs; removes denied entries from the request |
 //! | `rejections` | the error response for a request, or for its removed entries |
 //! | `responses` | hides resources that the client may not describe, and adds the removed entries |
 //!

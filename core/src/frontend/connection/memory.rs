@@ -34,7 +34,6 @@ impl PinnedMemory {
         }
     }
 
-    /// Records that a connection now pins `bytes`.
     pub(super) fn set(&mut self, connection: ConnectionId, pinned: &mut Pinned, bytes: usize) {
         let bytes = if bytes < LARGE_BYTES { 0 } else { bytes };
         self.bytes = self.bytes - pinned.bytes + bytes;

@@ -1,8 +1,8 @@
-//! Connections: requests start in arrival order, answers leave in arrival order, memory stays bounded.
+//! Orders the requests and responses of each connection, and bounds their memory.
 //!
-//! Kafka executes one request of a connection at a time. Here a Produce may also start while earlier Produces wait for
-//! storage or replicas; anything else waits until the connection is idle, so a Fetch sees all that was sent before it. Behind a
-//! request that waits for logs to open nothing starts: it has appended nothing yet, and what follows would get before it.
+//! Kafka executes one request of a connection at a time. Here a Produce may also start while earlier Produces wait for storage or
+//! replicas. Any other request waits until the connection is idle, so a Fetch sees all earlier writes. A request that waits for
+//! logs to open blocks its connection: it has not appended yet, so later requests would overtake it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -21,15 +21,15 @@ use crate::{
     storage::Frame, time::Instant,
 };
 
-/// How much request memory may be held.
+/// The limits on the memory of pending requests.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
-    /// Bytes of unanswered frames per connection before it is no longer read.
+    /// The bytes of pending requests at which reading from a connection pauses.
     pub connection_bytes: usize,
-    /// Bytes of unanswered Produce requests over all connections before those that produce more are no longer read. Whoever asks
-    /// for records is always read: followers free what producers hold.
+    /// The bytes of pending Produce requests, over all connections, at which reading from producers pauses. Fetching connections
+    /// are still read, because follower fetches complete those requests.
     pub total_bytes: usize,
-    /// Unanswered frames per connection before it is no longer read.
+    /// The number of pending requests at which reading from a connection pauses.
     pub connection_frames: usize,
 }
 
@@ -63,7 +63,7 @@ struct Connection {
     in_flight: VecDeque<InFlight>,
     backlog: VecDeque<Bytes>,
     bytes: usize,
-    /// As many of them as are of Produce requests.
+    /// The bytes of its pending Produce requests.
     produce_bytes: usize,
     /// Its part of [`Connections::total_bytes`].
     counted_bytes: usize,
@@ -75,7 +75,7 @@ struct Connection {
     closing: bool,
     /// Set while a quota throttles the connection.
     muted_until: Option<Instant>,
-    /// The other end is gone; what it asked nobody to confirm is still to be done.
+    /// The client has disconnected, but its acks=0 requests must still be executed.
     is_gone: bool,
 }
 
@@ -138,7 +138,7 @@ impl Connection {
     }
 }
 
-/// From here on an answer is large: smaller ones are bounded by the frames that a connection may have waiting.
+/// The threshold for a large response. The limit on pending requests per connection bounds the memory of smaller ones.
 const LARGE_BYTES: usize = 64 * 1024;
 
 /// Produce has API key 0.
@@ -152,7 +152,7 @@ pub struct Connections {
     connections: BTreeMap<ConnectionId, Connection>,
     paused: BTreeSet<ConnectionId>,
     muted: BTreeSet<(Instant, ConnectionId)>,
-    /// Those with a large answer that has not reached the socket.
+    /// Connections with a large response that has not reached the socket.
     clogged: BTreeSet<ConnectionId>,
     budget: Budget,
     /// Produce bytes that a connection may have beyond its budget. They share an fsync, which is paid per partition.
@@ -163,7 +163,7 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Makes the table, empty.
+    /// Creates an empty connection table.
     #[must_use]
     pub const fn new(budget: Budget) -> Self {
         let connections = BTreeMap::new();
@@ -218,13 +218,13 @@ impl Connections {
         self.total_bytes
     }
 
-    /// Takes note of a new connection.
+    /// Registers an accepted connection.
     pub fn on_connected(&mut self, connection: ConnectionId, listener: u16, peer: IpAddr) {
         let state = Connection::new(listener, peer);
         self.connections.insert(connection, state);
     }
 
-    /// Forgets a connection with everything that waits in it.
+    /// Removes a connection and drops its pending requests.
     pub fn on_closed(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         if let Some(mut gone) = self.connections.remove(&connection) {
             self.memory.set(connection, &mut gone.pinned, 0);
@@ -238,7 +238,7 @@ impl Connections {
         self.resume(outputs);
     }
 
-    /// Notes that all answers so far reached the socket; returns whether that lets the next frame start.
+    /// Records that all responses so far have reached the socket; returns whether that unblocks the next request.
     pub fn on_sent(&mut self, connection: ConnectionId) -> bool {
         if let Some(state) = self.connections.get_mut(&connection) {
             state.unsent_bytes = 0;
@@ -247,7 +247,7 @@ impl Connections {
         self.clogged.remove(&connection)
     }
 
-    /// Forgets a connection, but for the requests that [wait for logs](Self::hold) and the frames behind them.
+    /// Removes a connection, except for the requests that [wait for logs](Self::hold) and those queued behind them.
     pub fn abandon(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         self.on_sent(connection);
         match self.connections.get_mut(&connection) {
@@ -260,7 +260,7 @@ impl Connections {
         }
     }
 
-    /// Lets nothing start behind a request until it goes on.
+    /// Blocks or unblocks the requests queued behind this one.
     pub fn hold(&mut self, token: RequestToken, is_held: bool) {
         let state = self.connections.get_mut(&token.connection);
         let mut requests = state.into_iter().flat_map(|state| &mut state.in_flight);
@@ -269,7 +269,7 @@ impl Connections {
         }
     }
 
-    /// Takes a frame; it starts when [`Connections::start_next`] says so.
+    /// Queues a request frame for [`Connections::start_next`].
     pub fn on_frame(
         &mut self,
         connection: ConnectionId,
@@ -300,8 +300,8 @@ impl Connections {
         }
     }
 
-    /// Takes the next frame of a connection that may be executed now. Behind a large answer that is not read only a
-    /// Produce starts: who asks for many such answers would have all of them in memory.
+    /// Takes a connection's next request, if it may start now. Only a Produce may start behind a large unsent response: otherwise
+    /// a client that does not read could pile up such responses in memory.
     pub fn start_next(&mut self, connection: ConnectionId) -> Option<(RequestToken, Bytes)> {
         let state = self.connections.get_mut(&connection)?;
         let next = state.backlog.front()?;
@@ -324,9 +324,9 @@ impl Connections {
         Some((RequestToken { connection, seq }, frame))
     }
 
-    /// Gives a request its answer (`None`: acks=0 gets no answer); sends what is first in line.
+    /// Completes a request (with `None` for acks=0), and sends the responses that are next in request order.
     ///
-    /// Returns whether the connection is still there, so that its next frame may start.
+    /// Returns whether the connection still exists, so that its next request may start.
     pub fn answer(
         &mut self,
         token: RequestToken,
@@ -376,7 +376,7 @@ impl Connections {
         true
     }
 
-    /// Closes a connection after the answers that are already in line.
+    /// Closes a connection after the responses that are already queued.
     pub fn close(&mut self, connection: ConnectionId, outputs: &mut VecDeque<Output>) {
         let Some(state) = self.connections.get_mut(&connection) else {
             return;
@@ -409,14 +409,14 @@ impl Connections {
         Some((state.listener.into(), &mut state.session))
     }
 
-    /// Returns where a connection comes from; nowhere, once it is closed.
+    /// Returns the client's address, or the unspecified address once the connection is closed.
     #[must_use]
     pub fn peer(&self, connection: ConnectionId) -> IpAddr {
         let state = self.connections.get(&connection);
         state.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |state| state.peer)
     }
 
-    /// Returns whether anybody is there to answer.
+    /// Returns whether the client is still connected.
     #[must_use]
     pub fn is_open(&self, connection: ConnectionId) -> bool {
         self.connections
@@ -424,13 +424,13 @@ impl Connections {
             .is_some_and(|state| !state.is_gone)
     }
 
-    /// Returns whether a connection is not read for the time being: then nobody would notice either that the other end leaves.
+    /// Returns whether reading from a connection is paused. A disconnect goes unnoticed meanwhile.
     #[must_use]
     pub fn is_paused(&self, connection: ConnectionId) -> bool {
         self.paused.contains(&connection)
     }
 
-    /// Returns how many requests wait for an answer or for their turn.
+    /// Returns the number of queued and executing requests.
     #[must_use]
     pub fn unanswered(&self) -> usize {
         self.connections.values().map(Connection::frames).sum()
@@ -451,7 +451,7 @@ impl Connections {
         self.connections.keys().copied().collect()
     }
 
-    /// Reads on where budgets allow; half of a budget must be free, so that reading does not flutter.
+    /// Resumes reading where the budgets allow it. Half of a budget must be free, to avoid flapping.
     fn resume(&mut self, outputs: &mut VecDeque<Output>) {
         if self.paused.is_empty() || self.total_bytes > self.budget.total_bytes / 2 {
             return;

@@ -1,4 +1,4 @@
-//! Order, budgets and what is left of a connection.
+//! Tests of request order, memory budgets and disconnects.
 
 use super::*;
 
@@ -130,7 +130,7 @@ fn whoever_fetches_is_read_however_much_producers_hold() {
     produce[3] = 9;
     connections.on_frame(A, Bytes::from(produce), &mut outputs);
     assert!(connections.is_paused(A));
-    // Its answer is what frees the producer's memory.
+    // The follower's fetch frees the producer's memory.
     connections.on_frame(follower, Bytes::from_static(FETCH), &mut outputs);
     assert!(!connections.is_paused(follower));
 }

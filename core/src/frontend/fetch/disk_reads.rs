@@ -25,7 +25,6 @@ impl DiskReads {
         }
     }
 
-    /// Returns whether another read may start.
     pub(super) const fn has_room(&self) -> bool {
         self.reserved < self.limit
     }

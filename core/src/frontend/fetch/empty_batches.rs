@@ -37,7 +37,7 @@ pub(super) fn remove(parts: &mut Vec<Part>) -> Option<Bytes> {
         // The memory budget counts the parts, so they must not pin the buffer of the read.
         let kept = parts.iter().map(|part| match part {
             Part::Bytes(bytes) => &bytes[..],
-            Part::File(_) => unreachable!("only bytes were kept"),
+            Part::File(_) => unreachable!("all remaining parts are in memory"),
         });
         *parts = vec![Part::Bytes(kept.collect::<Vec<_>>().concat().into())];
     }

@@ -8,15 +8,12 @@ use crate::{
     replication::{Partition, Reader, SlotId},
 };
 
-/// From this version topics are named by id (KIP-516).
 const TOPIC_ID_SINCE: i16 = 13;
 
-/// Says whether a version names topics by id.
 pub(in crate::frontend) const fn is_by_id(version: i16) -> bool {
     version >= TOPIC_ID_SINCE
 }
 
-/// A topic as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TopicKey {
     Name(TopicName),
@@ -39,7 +36,7 @@ impl TopicKey {
         }
     }
 
-    /// Returns the pair of fields of which an answer writes one.
+    /// Returns the topic name and id fields; the response version decides which is encoded.
     pub(super) fn to_wire(&self) -> (KafkaString, KafkaUuid) {
         match self {
             Self::Name(name) => (KafkaString::from(name.as_str().to_owned()), KafkaUuid::ZERO),
@@ -51,13 +48,13 @@ impl TopicKey {
 /// A partition as a request names it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    /// Compared first: names may be long, and alike.
+    /// Compared first, because topic names may have long common prefixes.
     pub(super) partition: i32,
     pub(super) topic: TopicKey,
 }
 
 impl Key {
-    /// Returns both names of a partition.
+    /// Returns a partition's keys by topic name and by topic id.
     pub(super) fn both(partition: &Partition) -> [Self; 2] {
         let name = partition.name();
         [
@@ -95,12 +92,10 @@ impl Key {
             .ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
-    /// Finds the partition on this broker.
     pub(super) fn slot(&self, services: &Services<'_>) -> Result<SlotId, ErrorCode> {
         services.slot(&self.topic.named(), self.partition)
     }
 
-    /// Returns the leader and its epoch as the metadata says.
     pub(super) fn leader(&self, services: &Services<'_>) -> Option<(NodeId, Epoch)> {
         services.leader(&self.topic.named(), self.partition)
     }

@@ -1,8 +1,8 @@
-//! Fetch: read each partition as far as the reader may see, or wait until there is enough to read.
+//! Fetch: reads each partition up to the offset that the reader may see, or long-polls until there is enough data.
 //!
-//! A request is looked at in rounds: once when it comes, and again when a partition that it reads has more, changed hands, or its
-//! time is over. Each round reads what is due of its session (KIP-227), or everything it names. What a follower's request says of
-//! its copy is noted in the first round only: a request that waits proves nothing new.
+//! A request runs in rounds: on arrival, and again when one of its partitions has new records or a new leader, or its wait
+//! expires. Each round reads the due partitions of its session (KIP-227), or all that it names. A follower's position is recorded
+//! only in the first round, since a parked request is no new evidence of its progress.
 
 mod disk_reads;
 mod empty_batches;
@@ -32,14 +32,12 @@ use crate::{
     replication::{SessionError, SessionRequest, SlotId},
 };
 
-/// Only decided transactions are to be read; the answer then lists the aborted ones.
 const READ_COMMITTED: i8 = 1;
-/// All records are to be read.
 const READ_UNCOMMITTED: i8 = 0;
 
 const SESSIONLESS_EPOCH: i32 = -1;
 
-/// Executes a Fetch request whose partitions' logs are all open, or cannot be opened.
+/// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -143,7 +141,7 @@ pub(super) fn refuse(
     }
 }
 
-/// Reads on until the answer is complete, the disk is needed, or there is something to wait for.
+/// Reads partitions until the response is complete, a disk read is needed, or the request is parked.
 fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fetching: Fetching) {
     while !fetching.is_read() {
         let listener = fetching
@@ -163,7 +161,7 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
         }
     }
     if fetching.sender.follower().is_some() && !fetching.first_round_is_over() {
-        // What followers told of their log starts may be what a DeleteRecords waits for.
+        // A DeleteRecords request may be waiting for the follower's log start offsets.
         let told: Vec<SlotId> = fetching.slots().collect();
         for slot in told {
             if frontend.deletes.waits_for(slot) {
@@ -181,7 +179,6 @@ fn advance(frontend: &mut Frontend, services: &mut Services<'_>, id: u64, mut fe
     frontend.fetches.park(id, fetching);
 }
 
-/// Continues a Fetch whose read came back from the disk.
 pub(super) fn on_read(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -200,18 +197,17 @@ pub(super) fn on_read(
     }
 }
 
-/// What is new about a partition.
+/// A change of a partition that may complete parked fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum News {
-    /// The high watermark moved: everybody may read more, or wants to know it.
+    /// The high watermark advanced, which concerns consumers and followers.
     Committed,
     /// The log grew: followers may read more.
     Grown,
-    /// Somebody else leads, or the log is gone: whoever waits is to be told.
+    /// The leader changed or the log is gone, so parked fetches must respond.
     Changed,
 }
 
-/// Looks at the long polls that wait for a partition.
 pub(super) fn on_news(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -246,8 +242,7 @@ pub(super) fn on_news(
     }
 }
 
-/// Notes that a partition's log start moved: the next answers of its sessions tell, and followers get theirs now, for whoever
-/// asked for the deletion waits until they have followed.
+/// Reports a new log start offset in each session's next response. Followers get theirs now, because DeleteRecords waits for them.
 pub(super) fn on_start_moved(frontend: &mut Frontend, services: &mut Services<'_>, slot: SlotId) {
     let keys = services.partitions.get(slot).map(Key::both);
     let keys = keys.as_ref().map_or(&[][..], |keys| &keys[..]);
@@ -275,14 +270,13 @@ pub(super) fn on_elected(frontend: &mut Frontend, services: &Services<'_>, slot:
     }
 }
 
-/// Answers the long polls whose wait is over.
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     while let Some(id) = frontend.fetches.overdue(services.now.instant) {
         again(frontend, services, id, true);
     }
 }
 
-/// Answers every long poll now.
+/// Completes every long poll now.
 pub(super) fn release_all(frontend: &mut Frontend, services: &mut Services<'_>) {
     for id in frontend.fetches.parked() {
         again(frontend, services, id, true);

@@ -1,4 +1,4 @@
-//! Fetch requests that wait, for data or for the disk, and how to find them.
+//! The fetch purgatory: holds and indexes the requests that wait for records or for the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +35,6 @@ pub(in crate::frontend) struct ParkedFetches {
 }
 
 impl ParkedFetches {
-    /// Begins with this many places for sessions.
     pub(in crate::frontend) fn new(
         fixed: &StaticConfig,
         session_slots: usize,
@@ -110,19 +109,17 @@ impl ParkedFetches {
         elapsed.map_or(u64::MAX, |elapsed| elapsed.max(WAIT_AFTER_ELECTION_MS))
     }
 
-    /// Numbers a new request.
     pub(super) const fn new_id(&mut self) -> u64 {
         self.next += 1;
         self.next
     }
 
-    /// Numbers a read.
     pub(super) const fn new_read(&mut self) -> ReadId {
         self.next_read += 1;
         ReadId(self.next_read)
     }
 
-    /// Lets a request wait until there is more to read, or its time is over.
+    /// Parks a request until there is more to read or its wait expires.
     pub(super) fn park(&mut self, id: u64, mut fetching: Fetching) {
         fetching.drop_records();
         for slot in fetching.slots() {
@@ -135,14 +132,14 @@ impl ParkedFetches {
         self.put(id, fetching);
     }
 
-    /// Lets a request wait for a read.
+    /// Holds a request until its disk read completes.
     pub(super) fn read(&mut self, id: u64, read: ReadId, fetching: Fetching) {
         self.disk_reads
             .start(read, id, fetching.memory_while_reading());
         self.put(id, fetching);
     }
 
-    /// Lets a request wait until there is memory for its read.
+    /// Queues a request until there is memory for its read.
     pub(super) fn enqueue(&mut self, id: u64, fetching: Fetching) {
         self.disk_reads
             .enqueue(id, fetching.sender.follower().is_some());
@@ -218,12 +215,10 @@ impl ParkedFetches {
         waiting
     }
 
-    /// Returns all parked requests.
     pub(super) fn parked(&self) -> Vec<u64> {
         self.deadlines.iter().map(|(_, id)| *id).collect()
     }
 
-    /// Returns a parked request whose time is over.
     pub(super) fn overdue(&self, now: Instant) -> Option<u64> {
         self.deadlines
             .first()

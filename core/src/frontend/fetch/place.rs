@@ -1,4 +1,4 @@
-//! One partition of a Fetch.
+//! The state of one partition within a Fetch request.
 
 use super::Key;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     storage::Part,
 };
 
-/// What is wanted of a partition, and what the answer says of it so far.
+/// The requested partition and its response so far.
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) key: Key,
@@ -29,7 +29,7 @@ pub(super) struct Place {
     /// The last read found only empty batches, and another one follows.
     pub(super) reads_on: bool,
     pub(super) hides_empty_batches: bool,
-    /// Up to where it may be read.
+    /// The offset at which reads stop.
     pub(super) limit: i64,
     /// Whether the follower's position was recorded.
     pub(super) is_noted: bool,
@@ -63,7 +63,7 @@ impl Place {
             Ok(_) => {}
             Err(code) => {
                 place.response.error_code = code;
-                // Null where a log was looked for, an empty list where it is known that there is none (as in Kafka).
+                // As in Kafka: null with NOT_LEADER_OR_FOLLOWER, and an empty list with other errors.
                 place.response.aborted_transactions =
                     (code != ErrorCode::NotLeaderOrFollower).then(Vec::new);
             }
@@ -71,7 +71,7 @@ impl Place {
         place
     }
 
-    /// Returns what the request says of the partition.
+    /// Returns the request's fields for the replica to validate.
     pub(super) fn claim(&self, reader: Reader) -> FetchClaim {
         let known = |epoch: i32| (epoch >= 0).then_some(Epoch(epoch));
         FetchClaim {
@@ -136,7 +136,7 @@ impl Place {
         std::mem::replace(&mut self.response.snapshot_id, field) != field
     }
 
-    /// Says where the reader's log is not a prefix of this one any more.
+    /// Sets the diverging epoch, from which the reader's log differs from this one.
     pub(super) fn diverge(&mut self, partition: &Partition, end: EpochEnd) {
         self.set_positions(partition);
         self.response.diverging_epoch = EpochEndOffset {
@@ -145,7 +145,7 @@ impl Place {
         };
     }
 
-    /// Says nothing but that it failed.
+    /// Replaces the response with an error.
     pub(super) fn refuse(&mut self, code: ErrorCode) {
         self.response = unread(&self.wanted);
         self.response.error_code = code;
@@ -153,7 +153,7 @@ impl Place {
         self.bytes = 0;
     }
 
-    /// Returns whether the partition is not what it was when this was read.
+    /// Returns whether the partition has changed since it was read.
     pub(super) fn has_moved(&self, services: &Services<'_>, reader: Reader) -> bool {
         let Ok(slot) = self.slot else {
             return false;
@@ -176,7 +176,7 @@ impl Place {
             )
     }
 
-    /// Returns what a session has to know of the answer.
+    /// Returns the response fields that the fetch session tracks.
     pub(super) fn read(&self, services: &Services<'_>, reader: Reader) -> ReadPartition {
         let response = &self.response;
         ReadPartition {

@@ -1,4 +1,4 @@
-//! Where a consumer reads from: `replica.selector.class` (KIP-392).
+//! Selects a consumer's preferred read replica: `replica.selector.class` (KIP-392).
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::{
     replication::{FetchClaim, Partition, ReadableReplica, preferred_read_replica},
 };
 
-/// Returns a live follower in the consumer's rack that holds what it asks for, where this broker leads and stands elsewhere.
+/// Returns a live follower in the consumer's rack that has the fetch offset, if this broker leads from another rack.
 pub(super) fn find(
     services: &Services<'_>,
     partition: &Partition,

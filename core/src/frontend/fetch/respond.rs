@@ -1,4 +1,4 @@
-//! The answer to a Fetch: what was read, where its session stands, and where leaders went.
+//! Builds and sends the Fetch response, and updates the fetch session.
 
 use std::collections::BTreeSet;
 
@@ -14,10 +14,9 @@ use crate::{
     storage::{Frame, Part},
 };
 
-/// From this version an answer says where the leader is (KIP-951).
+/// From this version a response names the current leader (KIP-951).
 const LEADER_SINCE: i16 = 16;
 
-/// Sends what was read; the session remembers it.
 pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetching: Fetching) {
     let Fetching {
         call,
@@ -74,7 +73,7 @@ pub(super) fn respond(frontend: &mut Frontend, services: &mut Services<'_>, fetc
     }
 }
 
-/// Says of refused partitions who leads them, and returns those leaders.
+/// Sets the current leader of rejected partitions, and returns those leaders.
 fn name_leaders(services: &Services<'_>, places: &mut [Place]) -> BTreeSet<NodeId> {
     let mut leaders = BTreeSet::new();
     for place in places {
@@ -96,7 +95,7 @@ fn name_leaders(services: &Services<'_>, places: &mut [Place]) -> BTreeSet<NodeI
     leaders
 }
 
-/// Gathers partitions of one topic that stand together, and the parts of their records.
+/// Groups adjacent partitions by topic. Also returns their records.
 fn by_topic(places: Vec<Place>) -> (Vec<FetchTopicResponse>, Vec<Vec<Part>>) {
     let mut topics = Vec::new();
     let mut slices = Vec::with_capacity(places.len());
@@ -125,7 +124,7 @@ fn finished(place: Place, number: u32, slices: &mut Vec<Vec<Part>>) -> FetchPart
     response
 }
 
-/// Sends an encoded answer with the slices of logs in their places.
+/// Sends an encoded response with the log slices spliced in.
 pub(super) fn send(
     frontend: &mut Frontend,
     services: &mut Services<'_>,

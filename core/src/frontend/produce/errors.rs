@@ -7,7 +7,7 @@ use crate::{
     replication::{AppendFailure, AppendRefusal},
 };
 
-/// Why a partition's batch is not, or not certainly, in the log: what the answer says.
+/// The error for a batch that was not appended, or whose outcome is unknown.
 #[derive(Debug)]
 pub(in crate::frontend) struct Refusal {
     pub(in crate::frontend) code: ErrorCode,
@@ -74,7 +74,7 @@ impl Refusal {
         }
     }
 
-    /// Says what is wrong with a batch; once it is known to be one, the answer carries the log start (as in Kafka).
+    /// Maps a validation error. As in Kafka, it includes the log start offset once the bytes have parsed as a batch.
     pub(super) fn of_batch(error: BatchError, log_start: i64) -> Self {
         let is_batch = !matches!(
             error,
@@ -95,7 +95,7 @@ impl Refusal {
         }
     }
 
-    /// Says why a partition takes nothing; a leader that only lacks company tells its log start (as in Kafka).
+    /// Maps a rejected append. As in Kafka, NOT_ENOUGH_REPLICAS includes the log start offset.
     pub(in crate::frontend) fn of_append(refusal: AppendRefusal, log_start: i64) -> Self {
         match refusal {
             AppendRefusal::NotLeader => Self::code(ErrorCode::NotLeaderOrFollower),

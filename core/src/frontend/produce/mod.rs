@@ -1,4 +1,4 @@
-//! Produce: check and append each partition's batch, answer once every copy asked for counts.
+//! Produce: validates and appends each partition's batch, and responds once `acks` is satisfied.
 
 mod appending;
 mod budget;
@@ -27,14 +27,13 @@ pub use prevalidation::CompressedProduce;
 use prevalidation::Prevalidations;
 use retries::{BatchId, ExpectedRetries};
 
-/// How long a request waits that gives no time: as in Kafka, it does not fail for that.
+/// Applies to a request without a timeout, which Kafka does not fail either.
 const NO_TIMEOUT_MS: u64 = 30_000;
-/// From this version an answer says where the leader is (KIP-951).
+/// From this version a response names the current leader (KIP-951).
 const LEADER_SINCE: i16 = 10;
-/// From this version topics are named by id.
 pub(super) const TOPIC_ID_SINCE: i16 = 13;
 
-/// A Produce request with partitions that still wait for their copies.
+/// A Produce request with partitions that are not acknowledged yet.
 #[derive(Debug)]
 struct Pending {
     call: Call,
@@ -43,7 +42,7 @@ struct Pending {
     deadline: Option<Instant>,
 }
 
-/// An answer that is filled in as partitions finish.
+/// A response that is filled in as partitions complete.
 #[derive(Debug, Default)]
 struct Answer {
     topics: Vec<ProduceTopicResponse>,
@@ -58,7 +57,7 @@ struct Place {
     batch: Option<BatchId>,
 }
 
-/// All Produce requests that wait.
+/// The produce purgatory.
 #[derive(Debug, Default)]
 pub(super) struct PendingProduces {
     pending: BTreeMap<u64, Pending>,
@@ -86,7 +85,7 @@ impl PendingProduces {
     }
 }
 
-/// Executes a Produce request whose partitions' logs are all open, or cannot be opened.
+/// Runs once every requested log has opened or failed to open.
 pub(super) fn execute(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -178,7 +177,7 @@ impl Answer {
         self.places.get_mut(topic)?.get_mut(partition)
     }
 
-    /// Says of partitions that are led elsewhere by whom, and where those brokers are (KIP-951).
+    /// Adds the current leader and its endpoint for partitions with NOT_LEADER_OR_FOLLOWER (KIP-951).
     fn name_leaders(
         &mut self,
         frontend: &Frontend,
@@ -236,7 +235,7 @@ impl Answer {
     }
 }
 
-/// Notes that one partition of a waiting request is done, well or badly.
+/// Records the success or failure of one partition's append.
 pub(super) fn on_acknowledged(
     frontend: &mut Frontend,
     services: &mut Services<'_>,
@@ -277,7 +276,7 @@ pub(super) fn on_acknowledged(
     }
 }
 
-/// Answers requests whose timeout is over: what still waits may or may not be found later.
+/// Expires requests. Their unacknowledged batches may still commit.
 pub(super) fn on_timeout(frontend: &mut Frontend, services: &mut Services<'_>) {
     resume(frontend, services);
     while let Some((deadline, id)) = frontend.produces.deadlines.first().copied() {

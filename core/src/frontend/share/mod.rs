@@ -52,7 +52,7 @@ pub(super) const fn owns(id: ReadId) -> bool {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ClosedBy {
-    /// Or by the network. A record may have crashed the member.
+    /// Includes a lost connection. A record may have crashed the member.
     Client,
     Broker,
 }

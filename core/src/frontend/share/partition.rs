@@ -14,7 +14,7 @@ use crate::{
     time::Instant,
 };
 
-/// The most leader epochs that a read tells the share coordinator.
+/// The most leader epochs that a read sends to the share coordinator.
 const EPOCHS_MAX: usize = 64;
 /// The assumed size of a record before the first read.
 const RECORD_BYTES: usize = 256;

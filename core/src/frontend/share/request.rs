@@ -16,7 +16,6 @@ use crate::{
     share::{Acquired, PartitionId},
 };
 
-/// An error and its message.
 pub(super) type Failure = (ErrorCode, Option<&'static str>);
 
 /// The records that a fetch has reserved in one share partition.

@@ -25,7 +25,7 @@ use crate::{
 /// A read is sized for the records that are wanted, within these bounds.
 const READ_BYTES: std::ops::RangeInclusive<usize> = 4 << 10..=1 << 20;
 
-/// What a search borrows for one step.
+/// The state that a search borrows for one step.
 pub(super) struct Context<'a, 'broker> {
     pub(super) services: &'a mut Services<'broker>,
     pub(super) table: &'a mut Table,
@@ -35,7 +35,6 @@ pub(super) struct Context<'a, 'broker> {
     pub(super) settings: ShareSettings,
 }
 
-/// What a request asks of its search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     pub(super) deadline: Instant,
@@ -70,7 +69,7 @@ struct Visit {
 #[derive(Debug)]
 pub(super) struct Search {
     fetch: u64,
-    /// What is left of them.
+    /// The unused part of the request's limits.
     limits: Limits,
     targets: Vec<Target>,
     access: Access,

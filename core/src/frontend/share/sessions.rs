@@ -20,7 +20,7 @@ pub(super) struct SessionKey {
 
 #[derive(Debug)]
 struct Session {
-    /// Tells it from an earlier session of the member.
+    /// Distinguishes it from an earlier session of the member.
     id: u64,
     next_epoch: i32,
     fetches: usize,

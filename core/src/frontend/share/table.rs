@@ -27,7 +27,7 @@ const IDLE_MS: u64 = 60_000;
 /// The most states that are read at once. A request may name any group, so nothing else bounds them.
 const LOADING_MAX: usize = 2_000;
 
-/// Something that a request has waited for.
+/// An event for a waiting request.
 #[derive(Debug)]
 pub(super) enum Notice {
     Written(Waiter, PartitionId, Result<(), ErrorCode>),
@@ -230,7 +230,7 @@ impl Table {
                 let waiters = partition.on_failure();
                 self.notify(waiters, name, Err(error));
             }
-            // After a fenced write, the next read tells whether the leader or only the state has changed.
+            // After a fenced write, the next read shows whether the leader or only the state has changed.
             Err(ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch) => {
                 self.unload(
                     id,

@@ -112,7 +112,6 @@ pub(crate) enum SequenceError {
     OpenTransaction,
 }
 
-/// Producers by id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerTable {
     /// Boxed, because most partitions have few producers and a B-tree node allocates eleven slots.

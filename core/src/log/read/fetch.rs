@@ -36,7 +36,7 @@ pub(super) struct Fetch {
     generation: u32,
 }
 
-/// What a fetch waits for.
+/// The read that a fetch waits for.
 #[derive(Debug)]
 pub(super) enum Stage {
     Search(IndexSearch<OffsetEntry>),

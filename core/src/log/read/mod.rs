@@ -93,7 +93,7 @@ pub(super) struct Source<'a> {
     planted: PlantedSet,
 }
 
-/// What the log must do after a step of the reader.
+/// The log's next action after a step of the reader.
 #[must_use]
 pub(super) enum Next {
     Nothing,

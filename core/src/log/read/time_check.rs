@@ -11,7 +11,7 @@ pub(super) struct TimeCheck {
     then: Then,
 }
 
-/// What follows a confirmation.
+/// The step after a confirmation.
 #[derive(Clone, Copy, Debug)]
 enum Then {
     /// The entry was the segment's largest timestamp.

@@ -1,4 +1,4 @@
-//! Loads the listed directory: removes leftovers, reads the small files, and adopts the segments unless one is missing.
+//! Loads the listed directory: removes stale files, reads the small files, and adopts the segments unless one is missing.
 
 use super::{
     InterruptedSwap, Outcome, Recovery, Slot, Step,
@@ -31,7 +31,7 @@ impl Recovery {
             return;
         }
         self.step = Step::Clear;
-        // Only a verified log start offset tells which segments a `.deleted` file stands for.
+        // Only a verified log start offset shows which segments a `.deleted` file stands for.
         let is_unverified = env.integrity.is_start_unverified;
         let start = if is_unverified {
             0

@@ -1,4 +1,4 @@
-//! Sorts a directory listing into segments and the leftovers of interrupted operations.
+//! Sorts a directory listing into segments and the stale files of interrupted operations.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,6 @@ use crate::log::{
     segment::{FileKind, file_name, parse_name},
 };
 
-/// A segment found in a directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct FoundSegment {
     pub(super) base: Offset,

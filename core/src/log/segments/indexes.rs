@@ -20,7 +20,6 @@ use crate::{
 /// Offset entries are buffered until they fill 4 KiB.
 const CHUNK_ENTRIES: usize = 512;
 
-/// A write of index entries.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct IndexWrite {
     segment: Offset,

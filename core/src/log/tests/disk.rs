@@ -126,7 +126,6 @@ impl Disk {
         Ok(&mut self.inodes[at])
     }
 
-    /// Performs an operation that was submitted at `submitted`.
     pub(crate) fn perform(
         &mut self,
         op: &FileOp,
@@ -348,7 +347,6 @@ impl Disk {
         self.open.len()
     }
 
-    /// Returns the names in a directory.
     pub(crate) fn names(&self, path: &FilePath) -> Vec<String> {
         self.dir(path)
             .map(|dir| self.dirs[dir].cache.keys().cloned().collect())

@@ -25,7 +25,6 @@ use super::disk::{Disk, Draw, Keep};
 
 pub(super) const TOPIC_ID: Uuid = Uuid([7; 16]);
 
-/// Selects the operations that fail.
 pub(super) type FailRule = fn(&FileOp) -> bool;
 
 pub(super) struct Host {

@@ -18,7 +18,6 @@ use super::{
     layout::check_layout,
 };
 
-/// The expected state of the log.
 #[derive(Clone, Debug, Default)]
 struct Model {
     /// The base offset, next offset and stored bytes of each batch.

@@ -59,7 +59,6 @@ pub(crate) struct JournalConfig {
     pub(crate) planted: PlantedSet,
 }
 
-/// The result of a completion.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum JournalEvent<K> {
     /// The last record is durable.
@@ -115,7 +114,7 @@ pub(crate) struct Journal<K> {
     is_checkpoint_wanted: bool,
     /// A record is missing from the sequence. None may follow until it is retired, or a replay would see corruption.
     has_gap: bool,
-    /// Set while a full disk is left alone.
+    /// Set during the backoff after a full disk.
     retry_at: Option<Instant>,
     record: BytesMut,
     /// The last record. Its memory is reused, since fresh pages cost more than the copy.

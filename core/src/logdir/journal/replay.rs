@@ -110,7 +110,7 @@ impl JournalReplay {
                 self.topic_ids.extend(id.map(|id| (path.parent(), id)));
             }
             Ok(_) => {}
-            // Deleted since, or lost; the log's recovery tells which.
+            // Deleted since, or lost; the log's recovery determines which.
             Err(fault) if is_opening && fault.kind == FaultKind::NotFound => {}
             // A directory without a readable id is taken to be the entry's: its name is not reused while the journal holds it.
             Err(_) if path.name() == partition_metadata::FILE_NAME => {}

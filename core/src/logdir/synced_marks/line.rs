@@ -1,10 +1,10 @@
-//! The form of a line: topic id, partition, offset, checksum.
+//! Encodes one line of the flushed offset checkpoint: topic id, partition, offset, checksum.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 
 use crate::ids::{Offset, Uuid};
 
-/// Length of a line, its end included.
+/// Includes the newline.
 pub(super) const LINE_BYTES: usize = 64;
 /// Bytes of a line that its checksum covers.
 const COVERED_BYTES: usize = 55;
@@ -12,7 +12,7 @@ const PARTITION_END: usize = 33;
 const OFFSET_END: usize = 54;
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
-/// A log by the id of its topic: a topic created anew under an old name has other marks.
+/// Uses the topic id, so that a recreated topic does not inherit flushed offsets.
 pub(super) type LogId = (Uuid, i32);
 
 /// Encodes a line; a blank one for no log. It runs before the responses of each group commit leave, so it avoids `format!`.
@@ -48,7 +48,7 @@ fn put_decimal(field: &mut [u8], value: i64) {
     }
 }
 
-/// Reads a line; `None` when it is blank or damaged.
+/// Returns `None` for a blank or corrupt line.
 pub(super) fn decode(line: &[u8]) -> Option<(LogId, Offset)> {
     let text = std::str::from_utf8(line.strip_suffix(b"\n")?).ok()?;
     let (covered, crc) = text.split_at_checked(COVERED_BYTES)?;

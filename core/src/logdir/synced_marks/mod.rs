@@ -1,19 +1,19 @@
-//! How far each log of a directory is synced, in one file beside the checkpoints.
+//! Checkpoints the flushed offset of each log in the file `synced-marks`.
 //!
-//! A recovery must tell a torn tail, which may be cut, from damage to synced records, which must never be. The recovery-point
-//! checkpoint is written once a minute, too seldom for records that were acknowledged. So each group commit is followed by a write
-//! of the new ends into `synced-marks`: to the page cache, with nobody waiting for it, and made durable by a sync of its own a
-//! moment later. No answer ever waits for either.
+//! Recovery must distinguish a torn tail, which it may truncate, from corruption of fsynced records, which it must not. The
+//! recovery point is checkpointed once a minute, too rarely to protect acknowledged records. So after each group commit the new
+//! flushed offsets are written to the page cache, and fsynced shortly afterwards. No response waits for either step.
 //!
-//! | what ended | how far the marks lag behind what was synced |
+//! | failure | lag of the stored offsets |
 //! | --- | --- |
-//! | the process | a write that was still on its way: about one group commit |
-//! | the machine | what was synced in the last [`SYNC_DELAY_MS`], and while the last sync of the marks ran |
+//! | process crash | the write in flight: about one group commit |
+//! | power loss | the last [`SYNC_DELAY_MS`], plus the duration of this file's last fsync |
 //!
-//! A mark is never ahead: before a log is truncated, its mark is lowered, and that does take a sync before anything is cut. One that cannot be written, or whose line is damaged, lags further: the recovery point takes its place.
+//! A stored offset is never ahead of its log: it is lowered durably before a truncation. If it cannot be written or its line is
+//! corrupt, it lags further, and recovery falls back to the recovery point.
 //!
-//! The file is text. Each line is 64 bytes, so that none lies across two sectors and a torn write leaves a line old or new:
-//! topic id, partition, offset, and the CRC-32C of all before it. What is not such a line says nothing.
+//! The file is text: topic id, partition, offset and their CRC-32C. Each line has 64 bytes, so that none spans two sectors and a
+//! torn write leaves it either old or new. Invalid lines are ignored.
 
 mod line;
 #[cfg(test)]
@@ -37,15 +37,15 @@ use crate::{
     time::Instant,
 };
 
-/// How long a written mark may wait for its sync, which covers all that were written meanwhile.
+/// The delay from a write to its fsync, which also covers the writes in between.
 const SYNC_DELAY_MS: u64 = 100;
 
-/// More lines would make a file that the next start refuses to read.
+/// With more lines, the next start would reject the file as too large.
 const LINES_MAX: usize = 500_000;
-/// Lines between two dirty ones that are written along rather than skipped.
+/// Up to this many clean lines between two dirty ones are rewritten, which saves a write.
 const GAP_LINES_MAX: usize = 64;
 
-/// The marks and their file.
+/// The flushed offset of each log, and the state of their checkpoint file.
 #[derive(Debug)]
 pub struct SyncedMarks {
     owner: Owner,
@@ -56,19 +56,19 @@ pub struct SyncedMarks {
     free: BTreeSet<usize>,
     /// Lines that the file does not have yet.
     dirty: BTreeSet<usize>,
-    /// Writes under way, and the lines that each carries.
+    /// Writes in flight, each with its first and last line.
     writing: Vec<(OpId, usize, usize)>,
     retry_at: Option<Instant>,
     sync_at: Option<Instant>,
     syncing: Option<OpId>,
-    /// Whether the folder's entry of the file may not be durable.
+    /// The file's directory entry may not be durable.
     is_new: bool,
-    /// Marks that are being lowered, by line.
+    /// Offsets that are being lowered, by line.
     lowering: BTreeMap<usize, Lowering>,
     lowered: Vec<LogId>,
 }
 
-/// How far a lower mark is on its way.
+/// The progress of a lowered offset towards durability.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Lowering {
     Wanted,
@@ -85,7 +85,7 @@ enum Handle {
 }
 
 impl SyncedMarks {
-    /// Knows no marks yet.
+    /// Creates an empty checkpoint.
     #[must_use]
     pub fn new(owner: Owner, root: &FilePath) -> Self {
         Self {
@@ -106,7 +106,7 @@ impl SyncedMarks {
         }
     }
 
-    /// Takes what an earlier incarnation left in the file.
+    /// Loads the content of the file at startup.
     pub fn load(&mut self, content: &[u8]) {
         for chunk in content.chunks(LINE_BYTES).take(LINES_MAX) {
             let at = self.lines.len();
@@ -116,7 +116,7 @@ impl SyncedMarks {
                 continue;
             };
             if let Some(first) = self.places.get(&log) {
-                // Nothing writes two lines of one log. The lower one promises less.
+                // The broker never writes two lines for one log. The lower offset is the safe choice.
                 if let Some((_, known)) = &mut self.lines[*first] {
                     *known = offset.min(*known);
                 }
@@ -128,7 +128,7 @@ impl SyncedMarks {
         }
     }
 
-    /// Returns how far a log is known to be synced, 0 when nothing is known.
+    /// Returns a log's flushed offset, or 0 if it is unknown.
     #[must_use]
     pub fn get(&self, topic_id: Uuid, partition: i32) -> Offset {
         self.places
@@ -137,7 +137,7 @@ impl SyncedMarks {
             .map_or(0, |(_, offset)| offset)
     }
 
-    /// Forgets the logs of topics that are gone.
+    /// Removes the entries of deleted topics.
     pub fn retain(&mut self, is_there: impl Fn(Uuid) -> bool) {
         let topics: BTreeSet<Uuid> = self.places.keys().map(|(topic_id, _)| *topic_id).collect();
         for topic_id in topics.into_iter().filter(|topic_id| !is_there(*topic_id)) {
@@ -145,7 +145,7 @@ impl SyncedMarks {
         }
     }
 
-    /// Forgets the logs of one topic; their lines are used again.
+    /// Removes the entries of one topic; their lines are reused.
     pub fn forget(&mut self, topic_id: Uuid) {
         let logs = self
             .places
@@ -167,7 +167,7 @@ impl SyncedMarks {
             return;
         }
         let Some(at) = self.place(log) else { return };
-        // Until a lower mark is durable the old one may come back, and so may the truncation's records.
+        // Until the lower offset is durable, a crash may restore the old one and the truncated records.
         if self.lowering.contains_key(&at) {
             return;
         }
@@ -175,7 +175,7 @@ impl SyncedMarks {
         self.dirty.insert(at);
     }
 
-    /// Lowers a mark to `end` before the log is truncated; [`Self::take_lowered`] says when that is durable.
+    /// Lowers a flushed offset to `end` before a truncation; [`Self::take_lowered`] reports when that is durable.
     pub fn lower(&mut self, topic_id: Uuid, partition: i32, end: Offset) {
         let log = (topic_id, partition);
         let place = self.places.get(&log).copied();
@@ -188,12 +188,12 @@ impl SyncedMarks {
                 self.lowered.retain(|known| *known != log);
             }
             Some((at, _)) if self.lowering.contains_key(&at) => {}
-            // The file never said more.
+            // The file never had a higher offset.
             Some(_) | None => self.lowered.push(log),
         }
     }
 
-    /// Takes the logs, by topic id and partition, whose lower marks are durable.
+    /// Takes the logs, by topic id and partition, whose lowered offsets are durable.
     pub fn take_lowered(&mut self) -> Vec<(Uuid, i32)> {
         std::mem::take(&mut self.lowered)
     }
@@ -245,7 +245,7 @@ impl SyncedMarks {
         Some(at)
     }
 
-    /// Writes what changed, unless a write is under way: then what changes meanwhile gathers for the next.
+    /// Writes the changed lines. While a write is in flight, changes accumulate for the next.
     pub fn write(&mut self, storage: &mut StorageQueue) {
         if self.dirty.is_empty() || !self.writing.is_empty() || self.retry_at.is_some() {
             return;
@@ -278,7 +278,7 @@ impl SyncedMarks {
         self.file = Handle::Opening(file, storage.submit(self.owner, open));
     }
 
-    /// Returns whether a completion belongs here.
+    /// Returns whether this checkpoint submitted the operation.
     #[must_use]
     pub fn awaits(&self, id: OpId) -> bool {
         self.syncing == Some(id)
@@ -286,10 +286,10 @@ impl SyncedMarks {
             || self.writing.iter().any(|(op, ..)| *op == id)
     }
 
-    /// Takes a completion.
+    /// Handles a completion.
     ///
     /// # Errors
-    /// The log directory must be given up: a sync failed, or the device does.
+    /// If an fsync or the device failed. The log directory must go offline.
     pub fn on_completion(
         &mut self,
         now: Instant,
@@ -322,7 +322,7 @@ impl SyncedMarks {
                 self.dirty.extend(first..=last);
                 self.step_lowering(first..=last, Lowering::Writing, Lowering::Wanted);
             } else if self.step_lowering(first..=last, Lowering::Writing, Lowering::Written) {
-                // Somebody waits.
+                // A truncation waits for this fsync.
                 self.sync_at = Some(now);
             } else if self.sync_at.is_none() {
                 self.sync_at = Some(now.plus_millis(SYNC_DELAY_MS));
@@ -338,14 +338,14 @@ impl SyncedMarks {
         }
     }
 
-    /// Returns when there is something to do that nothing else brings.
+    /// Returns when [`Self::on_timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let sync_at = self.sync_at.filter(|_| self.syncing.is_none());
         sync_at.into_iter().chain(self.retry_at).min()
     }
 
-    /// Makes written marks durable if that is due.
+    /// Fsyncs the written offsets if that is due.
     pub fn on_timeout(&mut self, storage: &mut StorageQueue, now: Instant) {
         self.retry_at = self.retry_at.filter(|at| *at > now);
         let is_due = self.sync_at.is_some_and(|at| at <= now) && self.syncing.is_none();
@@ -373,14 +373,14 @@ impl SyncedMarks {
         self.lines.iter().flat_map(encode).collect()
     }
 
-    /// Returns the file.
+    /// Returns the path of the checkpoint file.
     #[must_use]
     pub const fn path(&self) -> &FilePath {
         &self.path
     }
 }
 
-/// Gathers lines that stand close together, as first and last.
+/// Merges nearby lines into inclusive ranges.
 fn runs(lines: &BTreeSet<usize>) -> Vec<(usize, usize)> {
     let mut runs: Vec<(usize, usize)> = Vec::new();
     for at in lines {

@@ -1,4 +1,4 @@
-//! Marks on a file in memory.
+//! Tests of the flushed offset checkpoint on an in-memory file.
 
 use super::{line::encode, *};
 use crate::storage::{LogDirId, OpResult};
@@ -19,7 +19,7 @@ fn done(marks: &mut SyncedMarks, id: OpId) {
         .unwrap();
 }
 
-/// Performs what was submitted on a file in memory; returns how many writes and syncs that were.
+/// Performs the submitted operations; returns the numbers of writes and fsyncs.
 fn perform(
     marks: &mut SyncedMarks,
     storage: &mut StorageQueue,
@@ -208,7 +208,7 @@ fn one_sync_covers_what_was_written_within_its_delay_and_none_follows_silence() 
         "the first one syncs the entry"
     );
     assert_eq!(marks.deadline(), None);
-    // What is written while the sync runs waits for the next.
+    // A write during an fsync waits for the next one.
     marks.advance(ORDERS, 0, 3);
     perform(&mut marks, &mut storage, &mut file);
     assert_eq!(marks.deadline(), None);

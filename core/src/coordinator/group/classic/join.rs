@@ -1,4 +1,4 @@
-//! JoinGroup.
+//! Handles JoinGroup for a classic group.
 
 use bytes::Bytes;
 

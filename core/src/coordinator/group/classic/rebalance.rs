@@ -81,7 +81,7 @@ impl ClassicGroup {
     }
 
     fn complete_join(&mut self, step: &mut Step<'_>) {
-        // A static member keeps its place until its session expires.
+        // A static member stays in the group until its session expires.
         let members = self.metadata.members.iter();
         let missing: Vec<Id> = members
             .filter(|(id, member)| {

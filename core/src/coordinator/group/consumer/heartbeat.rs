@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat.
+//! Handles ConsumerGroupHeartbeat: validation, joins, leaves and subscription changes.
 
 use super::{ConsumerGroup, STATIC_LEAVE_EPOCH, admission::Admission};
 use crate::{

@@ -104,7 +104,7 @@ struct Entry {
 /// An unfinished pass over all topics, in the order of their names.
 #[derive(Debug, Default)]
 struct Scan {
-    /// At its start.
+    /// The topics version and ACL fingerprint when the scan started.
     version: Option<(u64, u64)>,
     next: String,
     matches: BTreeSet<Id>,

@@ -1,4 +1,4 @@
-//! OffsetCommit.
+//! OffsetCommit: validates and stores a group's offsets.
 
 use crate::{
     controller::image::TopicImage,

@@ -1,4 +1,4 @@
-//! OffsetFetch.
+//! OffsetFetch: returns the committed offsets of groups.
 
 use std::borrow::Cow;
 

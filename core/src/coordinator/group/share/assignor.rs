@@ -37,7 +37,7 @@ pub(super) fn assign(partitions: &[Partition], previous: &[&Partitions]) -> Vec<
                 .iter()
                 .find(|(_, member)| !assigned[*member].contains(&partition));
             let (load, member) =
-                *idlest.expect("a partition has no more places than there are members");
+                *idlest.expect("a partition needs at most as many assignees as there are members");
             by_load.remove(&(load, member));
             by_load.insert((load + 1, member));
             assigned[member].insert(partition);

@@ -268,7 +268,6 @@ impl World {
         self.commit_all(9, &commit(member, epoch, &[(partition, offset)]))[0]
     }
 
-    /// Returns all committed offsets.
     pub(super) fn offsets(&mut self) -> Vec<(i32, i64)> {
         let request = OffsetFetchRequestData {
             topics: None,

@@ -1,4 +1,4 @@
-//! Decides when a long poll ends. News of one partition must not cost a pass over the others: a group commit brings thousands.
+//! Decides when a long poll ends. An update of one partition must not scan the others: a group commit updates thousands.
 
 use super::{Fetching, Key, Place};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 
 impl Fetching {
-    /// Returns whether the answer is worth sending now.
+    /// Returns whether to respond now instead of waiting for more records.
     pub(in crate::frontend::fetch) fn is_enough(&self, reads_near: bool) -> bool {
         let is_empty = self.places.is_empty() && self.session().is_none();
         self.last_round
@@ -19,8 +19,8 @@ impl Fetching {
             || (reads_near && self.tells_high_watermark(&self.places))
     }
 
-    /// Returns whether a follower would learn of records that consumers may read from it now. Without readers near followers
-    /// that is not worth an answer of its own (as in Kafka).
+    /// Returns whether the response would give a follower a new high watermark. As in Kafka, that ends a long poll only if
+    /// consumers may fetch from followers.
     fn tells_high_watermark(&self, places: &[Place]) -> bool {
         self.sender.follower().is_some()
             && places.iter().any(|place| {
@@ -29,7 +29,7 @@ impl Fetching {
             })
     }
 
-    /// Returns how many bytes end the wait: never more than the answer may carry.
+    /// Returns `min_bytes`, capped at the maximum response size.
     fn least(&self) -> usize {
         let least = self.sender.least_bytes.min(self.sender.most_bytes);
         if self.places.is_empty() {
@@ -113,7 +113,7 @@ impl Fetching {
                 slice.size.max(request.max_bytes as usize)
             }
             Some(ReadOutcome::Ready(slice)) => slice.size,
-            // Whatever else it is, the whole Fetch has to look at it.
+            // Any other outcome needs a full round.
             Some(ReadOutcome::Pending | ReadOutcome::Failed(_)) | None => return true,
         };
         self.bytes = self.bytes - self.places[at].bytes + ahead;

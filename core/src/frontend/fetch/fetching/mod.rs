@@ -1,4 +1,4 @@
-//! One Fetch request under way.
+//! The state of one Fetch request in progress, and the reads of its partitions.
 
 mod long_poll;
 
@@ -24,7 +24,7 @@ use crate::{
 /// From this version a consumer may read from followers (KIP-392).
 const FOLLOWERS_SINCE: i16 = 11;
 
-/// What a request says of itself and of all its partitions.
+/// The request fields that apply to all its partitions.
 #[derive(Debug)]
 pub(super) struct Sender {
     pub(super) reader: Reader,
@@ -68,7 +68,7 @@ impl Sender {
         self.is_over_quota = allowance == 0;
     }
 
-    /// Returns the follower that asks; `None` for a consumer.
+    /// `None` for a consumer.
     pub(super) const fn follower(&self) -> Option<NodeId> {
         match self.reader {
             Reader::Follower(node) => Some(node),
@@ -76,13 +76,13 @@ impl Sender {
         }
     }
 
-    /// Returns whether a consumer says where it stands.
+    /// Returns whether a consumer has sent its rack and may read from followers.
     pub(super) const fn wants_near_replica(&self) -> bool {
         matches!(self.reader, Reader::Consumer { leader_only: false }) && !self.rack.is_empty()
     }
 }
 
-/// What the memory budget allows at the moment.
+/// The current limits from the memory budget.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     /// A response that holds more than this in memory takes no further records.
@@ -90,7 +90,6 @@ pub(super) struct Room {
     pub(super) for_disk_read: bool,
 }
 
-/// How far the read of one partition came.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Progress {
     Done,
@@ -100,30 +99,29 @@ pub(super) enum Progress {
     NoMemory,
 }
 
-/// A Fetch under way.
 #[derive(Debug)]
 pub(super) struct Fetching {
     pub(super) call: Call,
     pub(super) sender: Sender,
     pub(super) context: FetchContext<Key, FetchPartition>,
     pub(super) places: Vec<Place>,
-    /// Positions in `places`; built when a parked request first gets news.
+    /// Positions in `places`; built on the first partition update while the request is parked.
     by_slot: BTreeMap<SlotId, usize>,
     pub(super) deadline: Instant,
-    /// Whether the wait is over and whatever is there must do.
+    /// The long poll has ended, so the response is sent regardless of `min_bytes`.
     pub(super) last_round: bool,
-    /// Whether what it says of the follower's copies was noted.
+    /// The follower's fetch positions have been recorded.
     is_noted: bool,
-    /// The place being read, or to be read next.
+    /// The index of the partition being read, or to be read next.
     cursor: usize,
     bytes: usize,
-    /// The sum of the places' padding.
+    /// The sum of the partitions' padding.
     padding: usize,
     /// How many of those bytes are in memory rather than file ranges.
     memory: usize,
-    /// Whether there is something that the reader must see in any case.
+    /// The response must be sent without waiting for `min_bytes`.
     is_telling: bool,
-    /// Whether the disk was waited for in this round.
+    /// This round has waited for a disk read.
     pub(super) has_waited: bool,
     /// The rate limit of the read at the cursor.
     pub(super) limit: Option<RateLimit>,
@@ -156,12 +154,10 @@ impl Fetching {
         }
     }
 
-    /// Returns the partitions that are waited for.
     pub(super) fn slots(&self) -> impl Iterator<Item = SlotId> {
         self.places.iter().filter_map(|place| place.slot.ok())
     }
 
-    /// Returns the session that the request goes on with.
     pub(super) const fn session(&self) -> Option<i32> {
         match &self.context {
             FetchContext::Incremental { session_id } => Some(*session_id),
@@ -169,7 +165,7 @@ impl Fetching {
         }
     }
 
-    /// Begins a round.
+    /// Starts a new round.
     pub(super) fn start_over(
         &mut self,
         services: &Services<'_>,
@@ -196,7 +192,7 @@ impl Fetching {
         self.is_telling = self.places.iter().any(|place| place.slot.is_err());
     }
 
-    /// Returns whether there was news while this round waited for the disk: nobody who waits so is woken by it.
+    /// Returns whether a partition changed while this round waited for the disk. Such a request gets no notification.
     pub(super) fn is_outdated(
         &self,
         services: &Services<'_>,
@@ -209,12 +205,12 @@ impl Fetching {
                 || sessions.due(&self.context).len() != self.places.len())
     }
 
-    /// Returns whether all places were read in this round.
+    /// Returns whether this round has read all partitions.
     pub(super) const fn is_read(&self) -> bool {
         self.cursor >= self.places.len()
     }
 
-    /// Goes on to the next place, unless the last read found only empty batches.
+    /// Advances to the next partition, unless the last read found only empty batches.
     pub(super) fn next_place(&mut self, now: Instant, throttle: &mut Throttle) {
         if std::mem::take(&mut self.places[self.cursor].reads_on) {
             return;
@@ -228,7 +224,7 @@ impl Fetching {
         self.cursor += 1;
     }
 
-    /// Reads the partition at the cursor. `listener` is given where a nearer replica is wanted.
+    /// Reads the partition at the cursor. `listener` is set if a preferred read replica may be selected.
     pub(super) fn read_place(
         &mut self,
         services: &mut Services<'_>,
@@ -264,7 +260,7 @@ impl Fetching {
                 .get(slot)
                 .is_some_and(|partition| partition.log().needs_disk(context.now.instant, &request));
         if self.memory > room.response_bytes || (must_queue && self.memory > 0) {
-            // The response leaves with what it has: to wait while holding records would defeat the budget.
+            // Respond with the records so far: waiting while holding them would defeat the budget.
             request.max_bytes = 0;
             self.is_telling = true;
         } else if must_queue {
@@ -291,7 +287,8 @@ impl Fetching {
         }
     }
 
-    /// Decides on the place at the cursor; returns up to where it is to be read, and below where that is settled.
+    /// Validates the fetch of the partition at the cursor. Returns the read limit, and the offset below which no truncation can
+    /// occur.
     fn grant(
         &mut self,
         services: &mut Services<'_>,
@@ -307,7 +304,7 @@ impl Fetching {
         let claim = place.claim(self.sender.reader);
         let granted = partition.check_fetch(&claim, planted);
         if granted.is_err() && partition.state() == PartitionState::Closed {
-            // A session does not name its partitions again, and so opens no log by asking.
+            // An incremental fetch does not name its partitions again, so no request opens this log.
             partitions.open(&mut context, slot);
         }
         let limit = match granted? {
@@ -351,7 +348,7 @@ impl Fetching {
         let limit = place.isolate(partition, limit);
         place.hides_empty_batches =
             self.sender.follower().is_none() && partition.log().may_have_gaps();
-        // With nothing settled, the log returns bytes and never a file range. So a follower only gets what is verified.
+        // With `settled` at 0, the log returns bytes and never a file range, so a follower only gets verified batches.
         let settled = if place.hides_empty_batches || self.sender.follower().is_some() {
             0
         } else {
@@ -360,12 +357,12 @@ impl Fetching {
         Ok(Some((limit, settled)))
     }
 
-    /// Takes note that the first round is over; returns whether it was before.
+    /// Ends the first round; returns whether it had already ended.
     pub(super) const fn first_round_is_over(&mut self) -> bool {
         std::mem::replace(&mut self.is_noted, true)
     }
 
-    /// Returns what to read at a place; nothing is below its limit yet.
+    /// Builds the read of one partition. The caller sets its offset limit.
     fn read_request(&self, at: usize, id: ReadId) -> ReadRequest {
         let wanted = &self.places[at].wanted;
         let left = self.sender.most_bytes.saturating_sub(self.bytes);
@@ -374,14 +371,14 @@ impl Fetching {
             id,
             offset: self.places[at].position,
             max_bytes: u32::try_from(left.min(partition)).unwrap_or(u32::MAX),
-            // KIP-74: the first batch of the answer comes whole, however large.
+            // KIP-74: the first batch of a response is returned whole, however large.
             min_one_batch: self.bytes == 0 && !self.sender.is_over_quota,
             limit: 0,
             settled: 0,
         }
     }
 
-    /// Takes what was read at the cursor.
+    /// Stores the read result of the partition at the cursor.
     pub(super) fn fill(&mut self, services: &Services<'_>, result: Result<FetchSlice, ReadError>) {
         let max_bytes = self.read_request(self.cursor, ReadId(0)).max_bytes as usize;
         let place = &mut self.places[self.cursor];
