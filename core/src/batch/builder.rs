@@ -1,4 +1,4 @@
-//! Making batches: clients, tests, the metadata log, and the broker when it must rewrite one.
+//! Builds record batches for clients, tests, the metadata log and broker-side rewrites.
 
 use bytes::Bytes;
 
@@ -15,7 +15,7 @@ use super::stored::Batch;
 use super::varint;
 use crate::ids::{Epoch, Offset};
 
-/// Who writes a batch, for idempotence and transactions.
+/// The producer fields of a batch header, for idempotence and transactions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerState {
     /// The producer id, or [`NO_PRODUCER_ID`].
@@ -77,18 +77,18 @@ pub enum BuildError {
         /// The delta.
         offset_delta: i32,
     },
-    /// The batch outgrew what its 32-bit fields can say, or its offsets the largest one.
+    /// The batch overflows its 32-bit fields, or an offset overflows.
     #[error("the batch is too large for its format")]
     TooLarge,
-    /// The codec refused.
+    /// Compression failed.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
 
-/// Collects records and makes one batch of them.
+/// Collects records into one batch.
 ///
-/// Offsets count up by one from the base unless gaps are asked for. As in Kafka's producer,
-/// timestamp deltas count from the first record's, whether or not it is the smallest.
+/// Offsets are consecutive unless the caller leaves gaps. As in Kafka's producer, timestamp deltas are relative to the first
+/// record's timestamp, even if it is not the smallest.
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     compression: Compression,
@@ -136,7 +136,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Names the producer.
+    /// Sets the producer id, epoch and base sequence.
     #[must_use]
     pub const fn producer(mut self, producer: ProducerState) -> Self {
         self.producer = producer;
@@ -170,8 +170,7 @@ impl BatchBuilder {
         self.append_at(self.next_delta, record)
     }
 
-    /// Appends a record at an offset counted from the base, behind all others; the gap is what
-    /// compaction leaves.
+    /// Appends a record at an offset delta above all earlier ones, leaving a gap as compaction does.
     pub fn append_at(
         &mut self,
         offset_delta: i32,
@@ -215,8 +214,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Lets the batch end at an offset behind its last record, as compaction must: the offset after
-    /// a batch never moves.
+    /// Extends the last offset past the last record. Compaction needs this to preserve a batch's next offset.
     pub fn extend_to(&mut self, last_offset_delta: i32) -> Result<(), BuildError> {
         let next = last_offset_delta
             .checked_add(1)
@@ -225,23 +223,23 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Gives the number of records so far.
+    /// Returns the number of records so far.
     pub const fn count(&self) -> i32 {
         self.count
     }
 
-    /// Gives the size of the batch so far; with compression, before it.
+    /// Returns the uncompressed size of the batch so far.
     pub fn size(&self) -> usize {
         HEADER_SIZE + self.records.len()
     }
 
-    /// Tells whether the batch stays within `size_max` with one more record. The first always
-    /// fits, or nothing could be sent when the limit is small. Compression is not foreseen.
+    /// Returns whether one more record keeps the uncompressed size within `size_max`. The first record always fits, so that a
+    /// small limit cannot block sending.
     pub fn has_room_for(&self, record: &NewRecord<'_>, size_max: usize) -> bool {
         self.count == 0 || self.size().saturating_add(self.size_of(record)) <= size_max
     }
 
-    /// Builds the batch as two pieces.
+    /// Builds the batch with header and records in separate buffers.
     pub fn build_batch(&self) -> Result<Batch, BuildError> {
         finish(self.build_in_slices())
     }
@@ -258,7 +256,7 @@ impl BatchBuilder {
         Ok(Batch::from_parts(head, body))
     }
 
-    /// Builds the batch in one piece.
+    /// Builds the batch in one buffer.
     pub fn build(&self) -> Result<Bytes, BuildError> {
         Ok(self.build_batch()?.to_bytes())
     }

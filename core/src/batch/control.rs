@@ -1,4 +1,4 @@
-//! Control records: what brokers and the controller quorum write between the data.
+//! Types and keys of control records: transaction markers and KRaft records.
 
 /// The type of a control record, as its key names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -34,7 +34,7 @@ impl ControlRecordType {
         }
     }
 
-    /// Gives the number.
+    /// Returns the type's number on the wire.
     pub const fn id(self) -> i16 {
         match self {
             Self::Abort => 0,
@@ -47,14 +47,14 @@ impl ControlRecordType {
         }
     }
 
-    /// Gives the key of a control record of this type: version 0 and the number.
+    /// Returns the key of a control record of this type: version 0 and the number.
     pub const fn key(self) -> [u8; 4] {
         let [high, low] = self.id().to_be_bytes();
         [0, 0, high, low]
     }
 
-    /// Reads the type from the key of a control record. Later versions may append fields, so more
-    /// bytes and higher versions are accepted; a negative version is damage.
+    /// Reads the type from a control record's key. Accepts extra bytes and higher versions, which may add fields; a negative
+    /// version is corrupt.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let &[v0, v1, t0, t1] = key.first_chunk::<4>()?;
         if i16::from_be_bytes([v0, v1]) < 0 {

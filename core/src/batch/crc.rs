@@ -10,7 +10,7 @@ const POLYNOMIAL: u32 = 0x82f6_3b78;
 /// x^1, x^2, x^4, x^8 and so on, for every bit of a length in bits.
 const POWERS: [u32; 67] = powers();
 
-/// Gives what `crc` contributes to a checksum once `len` more bytes follow.
+/// Returns what `crc` contributes to a checksum once `len` more bytes follow.
 pub(super) fn shift(crc: u32, len: usize) -> u32 {
     let mut product = crc;
     let mut rest = len;

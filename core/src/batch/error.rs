@@ -1,16 +1,15 @@
-//! Why a produced batch is refused, and the error code Kafka answers with.
+//! Validation errors of produced batches, and their Kafka error codes.
 
 use super::codec::CodecError;
 use super::header::HeaderFault;
 use super::record::RecordFault;
 
-/// Why the records of one partition in a Produce request are refused.
+/// Why the records of one partition in a Produce request are rejected.
 ///
-/// [`kafka_code`](Self::kafka_code) gives the error code for the wire; the table stands in the
-/// documentation of [the module](super).
+/// [`kafka_code`](Self::kafka_code) returns the error code; [the module](super) has the table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The records are null, empty, or cut off within the first batch.
+    /// The records are null, empty, or truncated within the first batch.
     #[error("no complete record batch")]
     NoBatch,
     /// More than one batch, which Produce v3 and later do not allow.
@@ -22,13 +21,13 @@ pub enum BatchError {
         /// The magic byte.
         magic: i8,
     },
-    /// The header cannot be one.
+    /// The header is invalid.
     #[error(transparent)]
     Header(#[from] HeaderFault),
     /// A client must send base offset 0.
     #[error("base offset {base_offset} of a produced batch is not 0")]
     BaseOffset {
-        /// What it sent.
+        /// The base offset that the client sent.
         base_offset: i64,
     },
     /// The batch is larger than `max.message.bytes`, as sent or as recompressed.
@@ -50,12 +49,12 @@ pub enum BatchError {
         /// The topic's segment size.
         max: usize,
     },
-    /// The checksum does not fit the bytes.
+    /// The CRC does not match.
     #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
-        /// What the header says.
+        /// The CRC in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The CRC computed from the bytes.
         computed: u32,
     },
     /// The codec bits hold 5, 6 or 7.
@@ -79,7 +78,7 @@ pub enum BatchError {
         /// The count.
         count: i32,
     },
-    /// Count and last offset delta do not fit each other.
+    /// The record count and the last offset delta disagree.
     #[error("record count {count} does not match last offset delta {delta}")]
     CountMismatch {
         /// The count.
@@ -96,18 +95,18 @@ pub enum BatchError {
         /// The base sequence.
         sequence: i32,
     },
-    /// The records of the batch could not be unpacked.
+    /// The records could not be decompressed.
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// A record cannot be parsed; the rest of the batch was not looked at.
     #[error("record {index}: {fault}")]
     Malformed {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: i32,
-        /// What is wrong.
+        /// The parse error.
         fault: RecordFault,
     },
-    /// Records can be parsed but break a rule of the topic.
+    /// Records are well formed but fail the topic's validation.
     #[error("{} records were rejected", errors.len())]
     Rejected {
         /// Up to [`REJECTED_RECORDS_MAX`] of them, in order.
@@ -115,20 +114,19 @@ pub enum BatchError {
     },
 }
 
-/// How many rejected records are named in one answer; Kafka names all of them, at the cost of an
-/// answer that a client can make larger than its request.
+/// The most rejected records listed in one response. Kafka lists all, so its response can be larger than the request.
 pub const REJECTED_RECORDS_MAX: usize = 1_000;
 
-/// One record that breaks a rule of its topic; an entry of `record_errors` in the Produce answer.
+/// A record that failed validation: an entry of `record_errors` in the Produce response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RejectedRecord {
-    /// Its place in the batch.
+    /// The record's index in the batch.
     pub batch_index: i32,
-    /// Which rule it breaks.
+    /// The check that failed.
     pub reason: RejectReason,
 }
 
-/// Which rule of the topic a record breaks.
+/// Why a record failed validation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RejectReason {
     /// Compacted topics need a key in every record.
@@ -144,7 +142,7 @@ pub enum RejectReason {
         /// The newest one allowed.
         max: i64,
     },
-    /// A client marked its batch as stamped by the broker.
+    /// A client set the batch's timestamp type to `LogAppendTime`.
     #[error("a producer may not set the timestamp type to LogAppendTime")]
     LogAppendTime,
     /// Offsets within the batch do not count up by one.
@@ -164,7 +162,7 @@ impl RejectReason {
     }
 }
 
-/// Kafka's code for a batch whose bytes are damaged; clients retry it.
+/// Kafka's code for a corrupt batch; clients retry it.
 pub const CORRUPT_MESSAGE: i16 = 2;
 /// Kafka's code for a batch above `max.message.bytes`.
 pub const MESSAGE_TOO_LARGE: i16 = 10;
@@ -174,11 +172,11 @@ pub const RECORD_LIST_TOO_LARGE: i16 = 18;
 pub const INVALID_TIMESTAMP: i16 = 32;
 /// Kafka's code for a codec the request may not use.
 pub const UNSUPPORTED_COMPRESSION_TYPE: i16 = 76;
-/// Kafka's code for a batch that breaks a rule; clients do not retry it.
+/// Kafka's code for a batch that fails validation; clients do not retry it.
 pub const INVALID_RECORD: i16 = 87;
 
 impl BatchError {
-    /// Gives the error code of the Produce answer.
+    /// Returns the error code for the Produce response.
     pub fn kafka_code(&self) -> i16 {
         match self {
             Self::Header(_) | Self::Crc { .. } => CORRUPT_MESSAGE,
@@ -205,7 +203,7 @@ impl BatchError {
         }
     }
 
-    /// Gives the records to name in `record_errors`; empty unless single records are at fault.
+    /// Returns the records to name in `record_errors`; empty unless single records are at fault.
     pub fn rejected_records(&self) -> &[RejectedRecord] {
         match self {
             Self::Rejected { errors } => errors,

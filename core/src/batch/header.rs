@@ -60,7 +60,7 @@ pub(super) const MIN_BATCH_LENGTH: i32 = 49;
 /// How the records of a batch are compressed; three bits of the attributes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CompressionType {
-    /// Records stand as they are.
+    /// No compression.
     None,
     /// One gzip stream (RFC 1952).
     Gzip,
@@ -73,7 +73,7 @@ pub enum CompressionType {
 }
 
 impl CompressionType {
-    /// Finds the codec with this number, if there is one; 5 to 7 fit the bits but mean nothing.
+    /// Returns the codec with this id; 5 to 7 fit the bits but are undefined.
     pub const fn from_id(id: u8) -> Option<Self> {
         match id {
             0 => Some(Self::None),
@@ -85,7 +85,7 @@ impl CompressionType {
         }
     }
 
-    /// Gives the number that stands in the attributes.
+    /// Returns the codec's id in the attributes.
     pub const fn id(self) -> u8 {
         match self {
             Self::None => 0,
@@ -96,7 +96,7 @@ impl CompressionType {
         }
     }
 
-    /// Gives Kafka's name, as producers write it in `compression.type`.
+    /// Returns Kafka's name, as producers write it in `compression.type`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -130,12 +130,12 @@ impl Attributes {
     const CONTROL: i16 = 0x20;
     const DELETE_HORIZON: i16 = 0x40;
 
-    /// Takes the bits as they stand in a header.
+    /// Wraps the raw bits of a header.
     pub const fn from_bits(bits: i16) -> Self {
         Self(bits)
     }
 
-    /// Starts a set of attributes with nothing but a codec.
+    /// Returns attributes with only the codec set.
     pub const fn with_codec(codec: CompressionType) -> Self {
         Self(match codec {
             CompressionType::None => 0,
@@ -146,23 +146,23 @@ impl Attributes {
         })
     }
 
-    /// Gives the bits as they stand in a header.
+    /// Returns the raw bits.
     pub const fn bits(self) -> i16 {
         self.0
     }
 
-    /// Gives the number of the codec, known or not.
+    /// Returns the number of the codec, known or not.
     pub fn codec_id(self) -> u8 {
         let [_, low] = (self.0 & Self::CODEC).to_be_bytes();
         low
     }
 
-    /// Gives the codec, unless the number means nothing.
+    /// Returns the codec, or `None` for an unknown id.
     pub fn codec(self) -> Option<CompressionType> {
         CompressionType::from_id(self.codec_id())
     }
 
-    /// Tells whose clock the timestamps come from.
+    /// Returns whether timestamps are create time or log append time.
     pub const fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -171,23 +171,22 @@ impl Attributes {
         }
     }
 
-    /// Tells whether the batch belongs to a transaction.
+    /// Returns whether the batch belongs to a transaction.
     pub const fn is_transactional(self) -> bool {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Tells whether the batch holds control records: markers, leader changes, snapshot frames.
+    /// Returns whether the batch holds control records: markers, leader changes, snapshot frames.
     pub const fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Tells whether the base timestamp is the time after which tombstones may go (KIP-534).
+    /// Returns whether the base timestamp is the time after which tombstones may go (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// Replaces the timestamp type and drops the upper bits, which Kafka loses too when it
-    /// computes attributes anew.
+    /// Replaces the timestamp type and drops the upper bits, as Kafka does when it recomputes attributes.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         let kept = self.0 & 0x77;
@@ -226,13 +225,13 @@ impl Attributes {
     }
 }
 
-/// What keeps a run of bytes from being a batch header at all.
+/// Why bytes are not a valid batch header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
     /// Fewer bytes than a header has.
     #[error("incomplete batch header: {have} bytes")]
     TooShort {
-        /// How many there are.
+        /// The number of bytes present.
         have: usize,
     },
     /// The length field is negative or smaller than the rest of the header.
@@ -274,107 +273,107 @@ impl<'a> BatchHeader<'a> {
         Ok(view)
     }
 
-    /// Looks at a header that this crate wrote or already checked.
+    /// Wraps a header that this crate wrote or already validated.
     pub(super) const fn trusted(header: &'a [u8; HEADER_SIZE]) -> Self {
         Self(header)
     }
 
-    /// Gives the bytes of the header.
+    /// Returns the bytes of the header.
     pub const fn bytes(&self) -> &'a [u8; HEADER_SIZE] {
         self.0
     }
 
-    /// Gives the offset of the first record the batch was written with; compaction may have
+    /// Returns the offset of the first record the batch was written with; compaction may have
     /// removed that record, but never moves the base.
     pub fn base_offset(&self) -> Offset {
         i64_at(self.0, 0)
     }
 
-    /// Gives the length field: the bytes that follow it.
+    /// Returns the length field: the bytes that follow it.
     pub fn batch_length(&self) -> i32 {
         i32_at(self.0, LENGTH_AT)
     }
 
-    /// Gives the size of the whole batch with its header.
+    /// Returns the size of the whole batch with its header.
     pub fn total_size(&self) -> usize {
         usize::try_from(self.batch_length()).map_or(HEADER_SIZE, |length| length + LOG_OVERHEAD)
     }
 
-    /// Gives the epoch of the leader that appended the batch.
+    /// Returns the epoch of the leader that appended the batch.
     pub fn partition_leader_epoch(&self) -> Epoch {
         Epoch(i32_at(self.0, LEADER_EPOCH_AT))
     }
 
-    /// Gives the version of the record format.
+    /// Returns the version of the record format.
     pub fn magic(&self) -> i8 {
         i8::from_be_bytes([self.0[MAGIC_AT]])
     }
 
-    /// Gives the stored checksum.
+    /// Returns the stored checksum.
     pub fn crc(&self) -> u32 {
         let b = self.0;
         u32::from_be_bytes([b[CRC_AT], b[CRC_AT + 1], b[CRC_AT + 2], b[CRC_AT + 3]])
     }
 
-    /// Gives codec, timestamp type and flags.
+    /// Returns codec, timestamp type and flags.
     pub fn attributes(&self) -> Attributes {
         Attributes(i16_at(self.0, ATTRIBUTES_AT))
     }
 
-    /// Gives the last offset, counted from the base; survives compaction.
+    /// Returns the last offset, counted from the base; survives compaction.
     pub fn last_offset_delta(&self) -> i32 {
         i32_at(self.0, LAST_OFFSET_DELTA_AT)
     }
 
-    /// Gives the offset of the last record, unless it lies beyond the largest offset.
+    /// Returns the offset of the last record, unless it lies beyond the largest offset.
     pub fn last_offset(&self) -> Option<Offset> {
         self.base_offset()
             .checked_add(i64::from(self.last_offset_delta()))
     }
 
-    /// Gives the offset after the last record, unless it lies beyond the largest offset.
+    /// Returns the offset after the last record, unless it lies beyond the largest offset.
     pub fn next_offset(&self) -> Option<Offset> {
         self.last_offset()?.checked_add(1)
     }
 
-    /// Gives the timestamp that the records' deltas count from.
+    /// Returns the timestamp that the records' deltas count from.
     pub fn base_timestamp(&self) -> i64 {
         i64_at(self.0, BASE_TIMESTAMP_AT)
     }
 
-    /// Gives the largest timestamp, or the append time of every record under `LogAppendTime`.
+    /// Returns the largest timestamp, or the append time of every record under `LogAppendTime`.
     pub fn max_timestamp(&self) -> i64 {
         i64_at(self.0, MAX_TIMESTAMP_AT)
     }
 
-    /// Gives the time after which compaction may drop tombstones, if the batch carries one.
+    /// Returns the time after which compaction may drop tombstones, if the batch carries one.
     pub fn delete_horizon(&self) -> Option<i64> {
         self.attributes()
             .has_delete_horizon()
             .then(|| self.base_timestamp())
     }
 
-    /// Gives the producer id, or [`NO_PRODUCER_ID`].
+    /// Returns the producer id, or [`NO_PRODUCER_ID`].
     pub fn producer_id(&self) -> i64 {
         i64_at(self.0, PRODUCER_ID_AT)
     }
 
-    /// Tells whether an idempotent producer wrote the batch.
+    /// Returns whether an idempotent producer wrote the batch.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id() > NO_PRODUCER_ID
     }
 
-    /// Gives the producer epoch, or [`NO_PRODUCER_EPOCH`].
+    /// Returns the producer epoch, or [`NO_PRODUCER_EPOCH`].
     pub fn producer_epoch(&self) -> i16 {
         i16_at(self.0, PRODUCER_EPOCH_AT)
     }
 
-    /// Gives the sequence number of the first record, or [`NO_SEQUENCE`].
+    /// Returns the sequence number of the first record, or [`NO_SEQUENCE`].
     pub fn base_sequence(&self) -> i32 {
         i32_at(self.0, BASE_SEQUENCE_AT)
     }
 
-    /// Gives the sequence number of the last record; sequences wrap from the largest `i32` to 0.
+    /// Returns the sequence number of the last record; sequences wrap from the largest `i32` to 0.
     pub fn last_sequence(&self) -> i32 {
         let base = self.base_sequence();
         if base == NO_SEQUENCE {
@@ -383,7 +382,7 @@ impl<'a> BatchHeader<'a> {
         increment_sequence(base, self.last_offset_delta())
     }
 
-    /// Gives the number of records; zero is possible after compaction.
+    /// Returns the number of records; zero is possible after compaction.
     pub fn count(&self) -> i32 {
         i32_at(self.0, COUNT_AT)
     }

@@ -3,7 +3,7 @@
 use super::record::{RecordFault, Records};
 use crate::ids::Offset;
 
-/// A record's place and time.
+/// A record's timestamp and offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampOffset {
     /// The timestamp.

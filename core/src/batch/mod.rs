@@ -8,9 +8,9 @@
 //!
 //! # Error codes
 //!
-//! [`BatchError::kafka_code`] answers as Kafka 4.3 does, in Kafka's order of checks:
+//! [`BatchError::kafka_code`] returns Kafka 4.3's codes, in Kafka's order of checks:
 //!
-//! | refused because | code |
+//! | rejected because | code |
 //! | --- | --- |
 //! | no records, no complete batch | `INVALID_RECORD` |
 //! | length below 14, magic below 0 or above 2 | `CORRUPT_MESSAGE` |
@@ -26,14 +26,14 @@
 //! | timestamp out of range or stamped as the broker | `INVALID_TIMESTAMP` |
 //! | above `segment.bytes` | `RECORD_LIST_TOO_LARGE` |
 //!
-//! `UNSUPPORTED_FOR_MESSAGE_FORMAT` cannot arise any more: only format 2 is stored. Answers that
+//! `UNSUPPORTED_FOR_MESSAGE_FORMAT` cannot arise any more: only format 2 is stored. Errors that
 //! differ from Kafka's on purpose:
 //!
 //! - Codec 5 to 7, records that cannot be decompressed, negative timestamps in a recompressed batch:
-//!   Kafka stumbles over its own exception and answers `UNKNOWN_SERVER_ERROR`. Here the answer says
+//!   Kafka throws an exception and returns `UNKNOWN_SERVER_ERROR`. Here the error says
 //!   what is wrong; neither is retried by clients.
 //! - Records that decompress beyond the bound are `MESSAGE_TOO_LARGE`; Kafka 4.3 has no bound.
-//! - At most [`REJECTED_RECORDS_MAX`] records are named in one answer.
+//! - At most [`REJECTED_RECORDS_MAX`] records are listed in one response.
 //! - Offset deltas that do not count up by one are `INVALID_RECORD` in a compressed batch (Kafka:
 //!   `UNKNOWN_SERVER_ERROR`) and renumbered in an uncompressed one (Kafka stores them unchanged).
 //! - Records are parsed as strictly in a compressed batch as in a plain one; Kafka skips fields of

@@ -10,34 +10,34 @@ use super::stored::Batch;
 /// Why a batch cannot be rewritten.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecompressError {
-    /// The records cannot be unpacked.
+    /// The records cannot be decompressed.
     #[error(transparent)]
     Open(#[from] OpenError),
     /// A record cannot be parsed.
     #[error("record {index}: {fault}")]
     Record {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: i32,
-        /// What is wrong.
+        /// The parse error.
         fault: RecordFault,
     },
-    /// A record cannot be written again.
+    /// A record cannot be re-encoded.
     #[error("record {index}: {error}")]
     Build {
-        /// Its place in the batch.
+        /// The record's index in the batch.
         index: i32,
-        /// Why.
+        /// The builder's error.
         error: BuildError,
     },
 }
 
-/// Rewrites a batch with the given codec; records of at most `bytes_max` bytes are unpacked for it.
+/// Rewrites a batch with the given codec, decompressing at most `bytes_max` bytes.
 ///
-/// Offsets, timestamps, record headers, the producer's fields and the leader epoch stay. Where the
-/// header declares offsets without a gap the records are numbered anew, as Kafka does. The delete
-/// horizon is lost, as in Kafka: only the cleaner sets it, and the cleaner does not come here.
+/// Preserves offsets, timestamps, record headers, producer fields and the leader epoch. As in Kafka, records are renumbered if the
+/// header declares consecutive offsets, and the delete horizon is lost: only the cleaner sets it, and the cleaner does not call
+/// this.
 ///
-/// A control batch without compression stays as it is, and so does a batch that has the codec.
+/// Returns an uncompressed control batch, or a batch that already has the codec, unchanged.
 pub fn recompress(
     batch: &Batch,
     to: Compression,
@@ -55,14 +55,13 @@ pub fn recompress(
     finish(rebuild(batch, &records, to, append_time))
 }
 
-/// Tells whether a batch may stay as it is in a topic with this codec.
 pub(super) fn keeps_codec(header: BatchHeader<'_>, to: Compression) -> bool {
     let attributes = header.attributes();
     let is_plain_control = attributes.is_control() && attributes.codec_id() == 0;
     attributes.codec() == Some(to.codec()) || is_plain_control
 }
 
-/// Writes all records of a batch again, with the broker's time if one is given.
+/// Re-encodes all records, with the log append time if one is given.
 pub(super) async fn rebuild(
     batch: &Batch,
     records: &Records<'_>,

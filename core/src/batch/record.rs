@@ -1,4 +1,4 @@
-//! The records inside a batch: unpacking with a bound, and walking them without copying.
+//! Bounded decompression and zero-copy iteration of the records in a batch.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use super::header::{BatchHeader, CompressionType, HEADER_SIZE, TimestampType};
 use super::varint;
 use crate::ids::Offset;
 
-/// What is wrong with a record.
+/// Why a record cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// The batch ends inside the record, or before the last of the records it declares.
@@ -42,12 +42,12 @@ pub enum OpenError {
     /// The bytes are not a whole batch.
     #[error("the batch is not complete")]
     Incomplete,
-    /// The codec cannot unpack them, or not within the bound.
+    /// Decompression failed or exceeded the limit.
     #[error(transparent)]
     Codec(#[from] CodecError),
 }
 
-/// The unpacked records of one batch.
+/// The decompressed records of one batch.
 #[derive(Debug, Clone)]
 pub struct Records<'a> {
     data: Cow<'a, [u8]>,
@@ -59,8 +59,7 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// Opens the records of the whole batch in `batch`. Uncompressed records are borrowed;
-    /// compressed ones are unpacked into at most `bytes_max` bytes.
+    /// Opens the records of a complete batch. Borrows uncompressed records; decompresses others into at most `bytes_max` bytes.
     pub fn open(batch: &'a [u8], bytes_max: usize) -> Result<Self, OpenError> {
         let header = BatchHeader::read(batch).map_err(|_| OpenError::Incomplete)?;
         let body = batch
@@ -81,14 +80,13 @@ impl<'a> Records<'a> {
         })?;
         let data = match codec {
             CompressionType::None => Cow::Borrowed(body),
-            // A batch emptied by compaction keeps its codec bits but has nothing to unpack.
+            // A batch emptied by compaction keeps its codec bits but has nothing to decompress.
             _ if header.count() == 0 && body.is_empty() => Cow::Borrowed(body),
             _ => Cow::Owned(decompress(codec, body, bytes_max)?),
         };
         Ok(Self::decompressed(header, data))
     }
 
-    /// Wraps records that are already decompressed.
     pub(super) fn decompressed(header: BatchHeader<'_>, data: Cow<'a, [u8]>) -> Self {
         Self {
             data,
@@ -117,7 +115,7 @@ impl<'a> Records<'a> {
         self.uncompressed_size()
     }
 
-    /// Walks the records.
+    /// Iterates over the records.
     pub fn iter(&self) -> RecordIter<'_> {
         RecordIter {
             rest: &self.data,
@@ -139,7 +137,7 @@ impl<'r> IntoIterator for &'r Records<'_> {
     }
 }
 
-/// Walks the records of a batch; ends after the first fault.
+/// An iterator over the records of a batch; ends after the first error.
 #[derive(Debug, Clone)]
 pub struct RecordIter<'a> {
     rest: &'a [u8],
@@ -194,7 +192,7 @@ impl<'a> RecordIter<'a> {
                 .base_offset
                 .checked_add(i64::from(offset_delta))
                 .ok_or(RecordFault::Offset)?,
-            // Kafka's sum wraps; a refusal here would make records unreadable that it serves.
+            // Kafka's sum wraps; an error here would reject records that Kafka serves.
             timestamp: self
                 .append_time
                 .unwrap_or_else(|| self.base_timestamp.wrapping_add(timestamp_delta)),
@@ -242,7 +240,7 @@ impl Record<'_> {
     }
 }
 
-/// The headers of one record, already checked, decoded when walked.
+/// The validated headers of one record, decoded lazily.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Headers<'a> {
     bytes: &'a [u8],
@@ -253,7 +251,7 @@ impl<'a> Headers<'a> {
     fn take(body: &mut &'a [u8], irregular: &mut bool) -> Result<Self, RecordFault> {
         let count = take_int(body, irregular).ok_or(RecordFault::Varint)?;
         let count = usize::try_from(count).map_err(|_| RecordFault::Headers)?;
-        // Each takes at least two bytes, so a count that cannot fit is refused before the loop.
+        // Each header takes at least two bytes, so reject an impossible count before the loop.
         if count > body.len() / 2 {
             return Err(RecordFault::Headers);
         }
@@ -268,12 +266,12 @@ impl<'a> Headers<'a> {
         })
     }
 
-    /// Gives the number of headers not walked yet.
+    /// Returns the number of remaining headers.
     pub const fn len(&self) -> usize {
         self.left
     }
 
-    /// Tells whether there is none.
+    /// Returns whether no headers remain.
     pub const fn is_empty(&self) -> bool {
         self.left == 0
     }
@@ -309,7 +307,7 @@ fn take_int(bytes: &mut &[u8], irregular: &mut bool) -> Option<i32> {
     Some(value)
 }
 
-/// Takes a field behind its length; any negative length means null, as in Kafka.
+/// Reads a length-prefixed field; any negative length means null, as in Kafka.
 fn take_field<'a>(
     body: &mut &'a [u8],
     irregular: &mut bool,
@@ -323,7 +321,6 @@ fn take_field<'a>(
     Ok(Some(field))
 }
 
-/// Appends one record to an unpacked records section.
 pub(super) fn write_record<'h>(
     out: &mut Vec<u8>,
     offset_delta: i32,

@@ -1,11 +1,11 @@
-//! Walking the batches in a run of bytes: a read from a segment, a fetch answer, a recovery scan.
+//! Iterates over the batches in a buffer: a segment read, a Fetch response or a recovery scan.
 
 use super::header::{
     ATTRIBUTES_AT, BatchHeader, HEADER_SIZE, HeaderFault, LENGTH_AT, LOG_OVERHEAD, MAGIC_AT,
     MAGIC_V2, MIN_BATCH_LENGTH,
 };
 
-/// One batch, borrowed from the bytes that were walked.
+/// One batch, borrowed from the scanned buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchView<'a> {
     position: u64,
@@ -14,27 +14,27 @@ pub struct BatchView<'a> {
 }
 
 impl<'a> BatchView<'a> {
-    /// Gives the position of the first byte, counted as the walk was told to count.
+    /// Returns the position of the first byte, including the iterator's start position.
     pub const fn position(&self) -> u64 {
         self.position
     }
 
-    /// Gives the position after the last byte.
+    /// Returns the position after the last byte.
     pub fn end_position(&self) -> u64 {
         self.position.saturating_add(to_u64(self.bytes.len()))
     }
 
-    /// Gives the header.
+    /// Returns the header.
     pub const fn header(&self) -> BatchHeader<'a> {
         self.header
     }
 
-    /// Gives header and records.
+    /// Returns header and records.
     pub const fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
-    /// Gives the records section, compressed or not.
+    /// Returns the records section, compressed or not.
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[HEADER_SIZE..]
     }
@@ -53,17 +53,17 @@ impl<'a> BatchView<'a> {
     }
 }
 
-/// Where and why a walk cannot go on.
+/// Where and why a scan stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("at position {position}: {kind}")]
 pub struct ScanFault {
     /// Position of the first byte of the batch at fault, which is also where the good bytes end.
     pub position: u64,
-    /// What is wrong.
+    /// The reason.
     pub kind: ScanFaultKind,
 }
 
-/// Why a walk cannot go on.
+/// Why a scan stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ScanFaultKind {
     /// The bytes end inside a batch that looks good so far: the usual end of a read of limited
@@ -86,7 +86,7 @@ pub enum ScanFaultKind {
     TooLarge {
         /// Its size with the header.
         size: usize,
-        /// The limit of the walk.
+        /// The scan's batch size limit.
         max: usize,
     },
     /// The format is not version 2.
@@ -95,27 +95,26 @@ pub enum ScanFaultKind {
         /// The magic byte.
         magic: i8,
     },
-    /// The checksum does not fit.
+    /// The CRC does not match.
     #[error("CRC mismatch: stored {stored:#010x}, computed {computed:#010x}")]
     Crc {
-        /// What the header says.
+        /// The CRC in the header.
         stored: u32,
-        /// What the bytes give.
+        /// The CRC computed from the bytes.
         computed: u32,
     },
 }
 
 impl ScanFaultKind {
-    /// Tells whether more bytes could make the batch good.
+    /// Returns whether more bytes could complete the batch.
     pub const fn is_incomplete(&self) -> bool {
         matches!(self, Self::Incomplete { .. })
     }
 }
 
-/// Walks batches. Ends with `None` at a clean end, or once with a fault.
+/// An iterator over batches. Ends with `None` at a batch boundary, or after one error.
 ///
-/// A fault is reported from as few bytes as show it: a batch that is both cut off and impossible
-/// is corrupt, not incomplete.
+/// Errors are detected as early as possible: a batch that is both truncated and invalid is corrupt, not incomplete.
 #[derive(Debug, Clone)]
 pub struct BatchIter<'a> {
     rest: &'a [u8],
@@ -126,7 +125,7 @@ pub struct BatchIter<'a> {
 }
 
 impl<'a> BatchIter<'a> {
-    /// Starts at the first of `bytes`, which stands at `position` of its segment.
+    /// Scans `bytes`, which start at `position` in their segment.
     pub const fn new(bytes: &'a [u8], position: u64) -> Self {
         Self {
             rest: bytes,
@@ -144,14 +143,14 @@ impl<'a> BatchIter<'a> {
         self
     }
 
-    /// Takes larger batches for damage, so that a wild length is not waited for as incomplete.
+    /// Treats larger batches as corrupt, so that a corrupt length is not mistaken for an incomplete batch.
     #[must_use]
     pub const fn with_size_max(mut self, size_max: usize) -> Self {
         self.size_max = size_max;
         self
     }
 
-    /// Gives the position after the last good batch.
+    /// Returns the position after the last good batch.
     pub const fn position(&self) -> u64 {
         self.position
     }
@@ -210,10 +209,9 @@ impl<'a> Iterator for BatchIter<'a> {
     }
 }
 
-/// Gives the size of the batch that starts at the first byte, once enough bytes are there to tell;
-/// refuses a length or magic that cannot be.
+/// Returns the size of the first batch, or `None` if `bytes` has no length field yet; rejects an invalid length or magic.
 ///
-/// A reader that fetched a few bytes learns from this how many it needs.
+/// After a short read, this is how many bytes the reader needs.
 pub fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ScanFaultKind> {
     let Some(length) = bytes.get(LENGTH_AT..).and_then(<[u8]>::first_chunk::<4>) else {
         return Ok(None);
@@ -233,7 +231,6 @@ pub fn batch_size(bytes: &[u8]) -> Result<Option<usize>, ScanFaultKind> {
     Ok(Some(size))
 }
 
-/// Computes the CRC-32C of a whole batch.
 pub(super) fn checksum(batch: &[u8]) -> u32 {
     crc32c::crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default())
 }

@@ -21,7 +21,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Splits the bytes of exactly one batch; `None` when their number is not what its header says.
+    /// Splits exactly one batch into header and records; `None` if the length disagrees with the header.
     pub fn split(bytes: &Bytes) -> Option<Self> {
         let header = BatchHeader::read(bytes).ok()?;
         (header.total_size() == bytes.len()).then(|| Self {
@@ -34,22 +34,22 @@ impl Batch {
         Self { head, body }
     }
 
-    /// Gives the header.
+    /// Returns the header.
     pub const fn header(&self) -> BatchHeader<'_> {
         BatchHeader::trusted(&self.head)
     }
 
-    /// Gives the bytes of the header, to be written first.
+    /// Returns the bytes of the header, to be written first.
     pub const fn head(&self) -> &[u8; HEADER_SIZE] {
         &self.head
     }
 
-    /// Gives the bytes of the records, to be written after the header.
+    /// Returns the bytes of the records, to be written after the header.
     pub const fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// Gives the size of header and records.
+    /// Returns the size of header and records.
     pub fn size(&self) -> usize {
         HEADER_SIZE + self.body.len()
     }
@@ -68,7 +68,7 @@ impl Batch {
     #[must_use]
     pub fn assign(&mut self, base_offset: Offset, leader_epoch: Epoch) -> bool {
         let delta = i64::from(self.header().last_offset_delta());
-        // The end offset of the log must be a number too.
+        // The log end offset must not overflow either.
         let end = base_offset
             .checked_add(delta)
             .and_then(|last| last.checked_add(1));
@@ -81,7 +81,7 @@ impl Batch {
         true
     }
 
-    /// Sets timestamp type and max timestamp and computes the checksum anew. The base timestamp
+    /// Sets timestamp type and max timestamp and recomputes the checksum. The base timestamp
     /// and the records' deltas stay, as in Kafka: under `LogAppendTime` readers ignore them.
     ///
     /// Costs nothing per byte: the checksum of the records follows from the old one.

@@ -17,7 +17,7 @@ use super::record::{OpenError, Record, Records};
 use super::scan::checksum;
 use super::stored::Batch;
 
-/// What a topic, and the version of the request, demand of a produced batch.
+/// Validation settings, from the topic config and the request version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProduceRules {
     /// Whether the request may carry Zstandard: Produce version 7 and later (KIP-110).
@@ -38,7 +38,7 @@ pub struct ProduceRules {
     pub compression: Option<Compression>,
     /// Whether wrong offset deltas in an uncompressed batch are rejected instead of renumbered.
     pub deep_check: bool,
-    /// Largest unpacked size of a batch that must be unpacked.
+    /// The maximum decompressed size of a batch.
     pub unpacked_bytes_max: usize,
 }
 
@@ -52,7 +52,7 @@ impl ProduceRules {
 }
 
 impl Default for ProduceRules {
-    /// Kafka's defaults; unpacking is bounded at 100 times the largest message.
+    /// Kafka's defaults; decompression is limited to 100 times the maximum message size.
     fn default() -> Self {
         Self {
             zstd_allowed: true,
@@ -69,14 +69,14 @@ impl Default for ProduceRules {
     }
 }
 
-/// Checks the records that a client sends for one partition and prepares them for the log: stamped
-/// and recompressed as the topic says, still without their final offset and leader epoch.
+/// Validates one partition's records and applies the topic's timestamp type and codec. The offset and leader epoch are assigned
+/// later.
 ///
-/// `None` stands for null records. A cut-off batch behind the first one is dropped, as in Kafka.
-/// The order of the checks is Kafka's, so that a batch with several faults gets the same answer.
+/// `None` means null records. As in Kafka, a truncated batch after the first is dropped. Checks run in Kafka's order, so a batch
+/// with several faults gets the same error.
 ///
-/// `unpacked` counts the bytes that batches of one request were unpacked to: all of them together
-/// may take twice what one may, or a small request could keep the broker busy for minutes.
+/// `unpacked` accumulates the request's decompressed bytes. The total is limited to twice the per-batch limit; otherwise a small
+/// request could keep the broker busy for minutes.
 pub fn validate_produce(
     records: Option<&Bytes>,
     rules: &ProduceRules,
@@ -213,8 +213,7 @@ impl Validator {
     }
 }
 
-/// Walks all records of a checked batch: bounds, offsets that count up, keys where the topic needs
-/// them, timestamps. Gives the largest timestamp, which the header must carry.
+/// Validates each record's bounds, offset delta, key and timestamp. Returns the max timestamp, which the header must carry.
 pub fn deep_check(batch: &Batch, rules: &ProduceRules, now_ms: i64) -> Result<i64, BatchError> {
     let rules = ProduceRules {
         deep_check: true,
@@ -297,7 +296,7 @@ fn check_size(size: usize, max: usize) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// What the fields of a client's header must be, whatever the topic.
+/// Checks the header fields that do not depend on the topic.
 pub(super) fn check_header(header: BatchHeader<'_>) -> Result<CompressionType, BatchError> {
     let attributes = header.attributes();
     let Some(codec) = attributes.codec() else {
@@ -326,7 +325,7 @@ pub(super) fn check_header(header: BatchHeader<'_>) -> Result<CompressionType, B
     Ok(codec)
 }
 
-/// Kafka's arithmetic, wrapping included, so that absurd timestamps get the same answer.
+/// Uses Kafka's wrapping arithmetic, so that extreme timestamps get the same result.
 pub(super) fn is_out_of_range(timestamp: i64, rules: &ProduceRules, now_ms: i64) -> bool {
     let age = now_ms.wrapping_sub(timestamp);
     timestamp != NO_TIMESTAMP
@@ -414,7 +413,7 @@ fn reject_reason(
     }
     let timestamp = record.timestamp;
     if rules.timestamp_type == TimestampType::CreateTime && timestamp != NO_TIMESTAMP {
-        // The client's stamp of its own time is accepted here and only its flag removed.
+        // A client's `LogAppendTime` flag is accepted here, and cleared.
         return is_out_of_range(timestamp, rules, now_ms).then(|| {
             RejectReason::TimestampOutOfRange {
                 timestamp,

@@ -1,15 +1,12 @@
-//! Zig-zag variable-length integers, as records use them.
+//! Zig-zag varints, as records use them.
 //!
-//! Surplus bits of a last byte are dropped, as Kafka drops them: a reader that refused them would
-//! see another record than the consumers do.
+//! Surplus bits in the last byte are dropped, as in Kafka, so that the broker decodes the same record as consumers do.
 
-/// Reads a 32-bit integer of at most five bytes and moves `bytes` past it.
 pub(super) fn read_i32(bytes: &mut &[u8]) -> Option<i32> {
     let raw = read_u32(bytes)?;
     Some(i32::from_ne_bytes((raw >> 1).to_ne_bytes()) ^ -i32::from(raw & 1 == 1))
 }
 
-/// Reads a 64-bit integer of at most ten bytes and moves `bytes` past it.
 pub(super) fn read_i64(bytes: &mut &[u8]) -> Option<i64> {
     let mut raw: u64 = 0;
     for shift in (0..=63).step_by(7) {
@@ -37,12 +34,10 @@ fn read_u32(bytes: &mut &[u8]) -> Option<u32> {
     None
 }
 
-/// Appends a 32-bit integer.
 pub(super) fn write_i32(out: &mut Vec<u8>, value: i32) {
     write_i64(out, i64::from(value));
 }
 
-/// Appends a 64-bit integer.
 pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
     let mut raw = zigzag(value);
     while raw > 0x7f {
@@ -54,7 +49,7 @@ pub(super) fn write_i64(out: &mut Vec<u8>, value: i64) {
     out.push(low);
 }
 
-/// Tells how many bytes an integer takes; the same for both widths.
+/// Returns the encoded size, which is the same for both widths.
 pub(super) fn size_of(value: i64) -> usize {
     let mut raw = zigzag(value);
     let mut size = 1;

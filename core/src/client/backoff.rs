@@ -1,9 +1,8 @@
-//! Waits that grow: exponential back-off with jitter (KIP-144, KIP-580).
+//! Exponential backoff with jitter (KIP-144, KIP-580).
 
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
 
-/// A first and a longest wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Backoff {
     pub(crate) first_ms: u64,
@@ -11,8 +10,7 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Returns the wait after this many failures in a row, in milliseconds: doubled each time, and
-    /// 20 % more or less, so that clients that failed together do not come back together.
+    /// Doubles with each consecutive failure. ±20% jitter keeps clients from retrying in lockstep.
     pub(crate) fn wait_ms(self, failures: u32, rng: &mut ChaCha8Rng) -> u64 {
         let doublings = failures.saturating_sub(1).min(32);
         let wait = self

@@ -1,4 +1,4 @@
-//! What goes into a client machine and what comes out.
+//! The inputs and outputs of a sans-IO client state machine.
 
 use std::{fmt, sync::Arc};
 
@@ -9,74 +9,73 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// Everything that can happen to a client.
+/// An event that the driver feeds to a client.
 #[derive(Clone, Debug)]
 pub enum ClientInput {
-    /// A connection that was asked for stands.
+    /// A requested connection was established.
     Connected {
-        /// Which.
+        /// The established connection.
         connection: ConnectionId,
     },
-    /// A connection that was asked for could not be made.
+    /// A connection attempt failed.
     ConnectFailed {
-        /// Which.
+        /// The failed connection.
         connection: ConnectionId,
     },
     /// One whole frame arrived, without its length prefix.
     Frame {
-        /// On which connection.
+        /// The connection that it arrived on.
         connection: ConnectionId,
         /// Header and body.
         bytes: Bytes,
     },
-    /// The broker is gone, or its stream is no longer a sequence of frames.
+    /// The broker disconnected or sent invalid framing.
     Disconnected {
-        /// Which connection.
+        /// The lost connection.
         connection: ConnectionId,
     },
     /// The deadline has passed.
     Timeout,
 }
 
-/// Everything a client wants done, in order.
+/// An action for the driver, to be performed in order.
 #[derive(Clone, Debug)]
 pub enum ClientOutput<E> {
-    /// Connect, and say [`ClientInput::Connected`] or [`ClientInput::ConnectFailed`].
+    /// Connect, then report [`ClientInput::Connected`] or [`ClientInput::ConnectFailed`].
     Connect {
         /// The client's number for the connection; never used twice.
         connection: ConnectionId,
-        /// Where to.
+        /// The broker's address.
         to: Address,
     },
     /// Send one frame.
     Send {
-        /// The connection; gone is fine.
+        /// The connection, which may already be closed.
         connection: ConnectionId,
         /// The frame with its length prefix.
         frame: Bytes,
     },
-    /// Close a connection, or give up making it. No input about it is expected any more.
+    /// Close a connection or abort the attempt. The client expects no further input for it.
     Close {
-        /// The connection.
+        /// The connection to close.
         connection: ConnectionId,
     },
-    /// Something the user of the client wants to know.
+    /// An event for the application.
     Event(E),
 }
 
-/// A sans-IO client: what a driver needs to know of a producer, a consumer or an admin client.
+/// The driver's interface to a sans-IO producer, consumer or admin client.
 ///
-/// After every input and every call of a method that may cause work, a driver takes outputs until
-/// there are none; a driver that cannot deliver an event may stop before and go on later, which
-/// holds back the machine. Then it sleeps until [`deadline`](Self::deadline).
+/// After every input and every call that may cause work, the driver drains the outputs, then sleeps until
+/// [`deadline`](Self::deadline). If it cannot deliver an event, it may pause draining, which applies backpressure.
 pub trait ClientMachine {
-    /// What the user is told.
+    /// The events emitted to the application.
     type Event;
 
     /// Takes one input.
     fn handle(&mut self, now: Now, input: ClientInput);
 
-    /// Hands out the oldest output that was not handed out yet.
+    /// Removes and returns the oldest pending output.
     fn poll_output(&mut self) -> Option<ClientOutput<Self::Event>>;
 
     /// Returns when [`ClientInput::Timeout`] is next due.
@@ -93,7 +92,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// Makes an address.
+    /// Creates an address.
     #[must_use]
     pub fn new(host: &str, port: u16) -> Self {
         Self {
@@ -143,19 +142,19 @@ impl fmt::Display for Address {
     }
 }
 
-/// Text that is no `host:port`.
+/// Why a string is not a valid `host:port`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     /// The port is missing or is no number from 1 to 65535.
     #[error("\"{text}\" needs a port, as in localhost:9092")]
     Port {
-        /// What was given.
+        /// The invalid input.
         text: Box<str>,
     },
     /// The host is missing, or an IPv6 address has no brackets.
     #[error("\"{text}\" has no valid host; expected a form such as localhost:9092 or [::1]:9092")]
     Host {
-        /// What was given.
+        /// The invalid input.
         text: Box<str>,
     },
 }

@@ -1,4 +1,4 @@
-//! What a client knows of the cluster: brokers, topics, leaders.
+//! The client's metadata cache: brokers, topics and partition leaders.
 
 use std::collections::BTreeMap;
 
@@ -11,55 +11,55 @@ use crate::{
     },
 };
 
-/// The brokers, topics and leaders of the last metadata answers.
+/// The brokers, topics and leaders from the latest Metadata responses.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// The cluster's id, once a broker told it.
+    /// The cluster id, once a broker has reported it.
     pub cluster_id: Option<String>,
     /// The broker that stands for the controller: under KRaft any broker that forwards to it.
     pub controller: Option<NodeId>,
     /// All brokers that are up.
     pub brokers: BTreeMap<NodeId, Address>,
-    /// The topics that were asked for.
+    /// The requested topics.
     pub topics: BTreeMap<TopicName, TopicMetadata>,
 }
 
-/// What is known of a topic.
+/// A topic's cached metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its id; zero where the broker is too old to tell.
+    /// The topic id; zero if the broker is too old to report it.
     pub id: Uuid,
-    /// Why nothing is known, or none.
+    /// The topic-level error code.
     pub error: ErrorCode,
-    /// Whether the cluster itself uses it.
+    /// Whether it is an internal topic.
     pub is_internal: bool,
     /// Its partitions, by number.
     pub partitions: BTreeMap<i32, PartitionMetadata>,
 }
 
-/// What is known of a partition.
+/// A partition's cached metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
     /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// Its epoch; -1 where the broker is too old to tell.
+    /// The leader epoch; -1 if the broker is too old to report it.
     pub leader_epoch: Epoch,
     /// All replicas, the preferred one first.
     pub replicas: Vec<NodeId>,
-    /// The replicas in sync.
+    /// The in-sync replicas.
     pub isr: Vec<NodeId>,
     /// The replicas that are down.
     pub offline: Vec<NodeId>,
 }
 
 impl Cluster {
-    /// Returns what is known of a topic.
+    /// Returns a topic's cached metadata.
     #[must_use]
     pub fn topic(&self, topic: &TopicName) -> Option<&TopicMetadata> {
         self.topics.get(topic)
     }
 
-    /// Returns what is known of a partition.
+    /// Returns a partition's cached metadata.
     #[must_use]
     pub fn partition(&self, partition: &TopicPartition) -> Option<&PartitionMetadata> {
         self.topics
@@ -68,7 +68,7 @@ impl Cluster {
             .get(&partition.partition)
     }
 
-    /// Returns a partition's leader, if it has one and where it is, is known.
+    /// Returns a partition's leader, if it has one with a known address.
     #[must_use]
     pub fn leader(&self, partition: &TopicPartition) -> Option<NodeId> {
         let leader = self.partition(partition)?.leader?;
@@ -85,7 +85,7 @@ impl Cluster {
         self.topics.get(topic).map_or(Uuid::ZERO, |known| known.id)
     }
 
-    /// Takes an answer in. Topics that it does not name keep what is known of them.
+    /// Merges a response. Topics that it omits keep their cached metadata.
     pub(super) fn update(&mut self, answer: MetadataResponseData) {
         if let Some(id) = answer.cluster_id {
             self.cluster_id = Some(id.as_str().to_owned());
@@ -110,7 +110,7 @@ impl Cluster {
         }
     }
 
-    /// Takes in what an answer says about a partition that has moved (KIP-951).
+    /// Applies a leader hint from a response (KIP-951).
     pub(super) fn update_leader(
         &mut self,
         partition: &TopicPartition,

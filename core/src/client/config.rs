@@ -7,13 +7,13 @@ use super::Address;
 /// Settings of the part that all clients share: connections and metadata.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Where to begin (`bootstrap.servers`); at least one.
+    /// The initial brokers (`bootstrap.servers`); at least one.
     pub bootstrap: Vec<Address>,
-    /// What the broker's logs call this client (`client.id`).
+    /// The client's name in broker logs (`client.id`).
     pub client_id: Arc<str>,
     /// Feeds the jitter of back-offs, the choice of brokers and the sticky partitioner.
     pub seed: u64,
-    /// How long an answer may take (`request.timeout.ms`).
+    /// How long to wait for a response (`request.timeout.ms`).
     pub request_timeout_ms: u64,
     /// The wait before a broker is connected to again (`reconnect.backoff.ms`).
     pub reconnect_backoff_ms: u64,
@@ -23,22 +23,20 @@ pub struct ClientConfig {
     pub retry_backoff_ms: u64,
     /// The longest such wait (`retry.backoff.max.ms`).
     pub retry_backoff_max_ms: u64,
-    /// How long a broker may keep silent before another one is asked beside it, where any can
-    /// answer. Kafka has no name for it.
+    /// The delay before a request that any broker can serve is hedged to another broker. Kafka has no equivalent.
     pub broker_patience_ms: u64,
     /// How long making a connection may take (`socket.connection.setup.timeout.ms`).
     pub connection_setup_timeout_ms: u64,
-    /// The age at which metadata is asked for again (`metadata.max.age.ms`).
+    /// The age at which metadata is refreshed (`metadata.max.age.ms`).
     pub metadata_max_age_ms: u64,
-    /// Whether asking for a topic may create it (`allow.auto.create.topics`).
+    /// Whether a Metadata request may create a topic (`allow.auto.create.topics`).
     pub allow_auto_create_topics: bool,
-    /// The largest answer that is read at all; drivers hold frames to it as well.
+    /// The maximum response size; drivers also enforce it on frames.
     pub response_bytes_max: usize,
 }
 
 impl ClientConfig {
-    /// The largest answer to anything but Fetch: such an answer is decoded as a whole, and takes
-    /// several times its size in memory.
+    /// The maximum size of a non-Fetch response, which is decoded whole and takes several times its size in memory.
     pub const CONTROL_BYTES_MAX: usize = 16 << 20;
 
     /// Takes Kafka's defaults.

@@ -91,7 +91,7 @@ impl<T> Coordinator<T> {
         let Some(link) = link.filter(|link| !self.is_suspect && link.failures() == 0) else {
             return Some(Instant::ORIGIN);
         };
-        // Only another broker can tell a frozen coordinator from one that holds a JoinGroup.
+        // Only another broker can reveal whether the coordinator is frozen or just holding a JoinGroup.
         Some(
             link.owes_since()?
                 .max(self.looked_up_at)

@@ -1,10 +1,10 @@
-//! One broker as a client sees it: an address, perhaps a connection, and what waits for answers.
+//! The client's connection state and in-flight requests for one broker.
 //!
-//! | state | meaning | leads on |
+//! | state | meaning | next states |
 //! | --- | --- | --- |
-//! | down | no connection, none before `retry_at` | connecting |
-//! | connecting | the driver is at it | negotiating, down |
-//! | negotiating | ApiVersions is asked | ready, down |
+//! | down | disconnected until at least `retry_at` | connecting |
+//! | connecting | the driver is connecting | negotiating, down |
+//! | negotiating | ApiVersions is in flight | ready, down |
 //! | ready | requests may be sent | down |
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +16,6 @@ use crate::{
     time::Instant,
 };
 
-/// A request that waits for its answer.
 #[derive(Clone, Debug)]
 pub(super) struct InFlight<T> {
     pub(super) correlation_id: i32,
@@ -29,7 +28,6 @@ pub(super) struct InFlight<T> {
     pub(super) tag: T,
 }
 
-/// How far a connection has come.
 #[derive(Clone, Debug)]
 enum State {
     Down,
@@ -46,12 +44,11 @@ enum State {
     },
 }
 
-/// A broker and the way to it.
 #[derive(Clone, Debug)]
 pub(super) struct Link<T> {
     pub(super) address: Address,
     state: State,
-    /// When the last connection was asked for.
+    /// When the last connection attempt started.
     begun: Instant,
     failures: u32,
     retry_at: Instant,
@@ -92,7 +89,7 @@ impl<T> Link<T> {
         }
     }
 
-    /// Forgets the connection; returns what will not be answered any more.
+    /// Drops the connection and returns its in-flight requests.
     pub(super) fn down(&mut self) -> VecDeque<InFlight<T>> {
         self.state = State::Down;
         self.failures = self.failures.saturating_add(1);
@@ -157,12 +154,10 @@ impl<T> Link<T> {
         matches!(self.state, State::Ready { .. })
     }
 
-    /// Says whether a connection may be made now.
     pub(super) fn may_connect(&self, now: Instant) -> bool {
         matches!(self.state, State::Down) && now >= self.retry_at
     }
 
-    /// Says whether a connection is being made.
     pub(super) const fn is_coming(&self) -> bool {
         matches!(
             self.state,
@@ -170,13 +165,13 @@ impl<T> Link<T> {
         )
     }
 
-    /// Returns since when the broker owes an answer that it need not think about.
+    /// Returns since when a response has been pending that the broker should send at once.
     pub(super) fn owes_since(&self) -> Option<Instant> {
         match self.state {
             State::Down => None,
             State::Connecting { .. } | State::Negotiating { .. } => Some(self.begun),
             State::Ready { .. } => {
-                // Records and their copies may take their time.
+                // Fetch and Produce may wait for records or replication.
                 let may_wait = |api: ApiKey| matches!(api, ApiKey::Fetch | ApiKey::Produce);
                 let owed = self.in_flight.iter().find(|asked| !may_wait(asked.api));
                 owed.map(|asked| asked.sent)
@@ -195,7 +190,7 @@ impl<T> Link<T> {
         (version >= theirs.min.max(ours.min)).then_some(version)
     }
 
-    /// Returns when the link gives up what it waits for.
+    /// Returns when the connection attempt or the pending request times out.
     pub(super) fn expires(&self) -> Option<Instant> {
         match self.state {
             State::Connecting { deadline, .. } => Some(deadline),
@@ -208,9 +203,9 @@ impl<T> Link<T> {
     /// Returns when the link next needs attention after `now`.
     pub(super) fn wakes(&self, now: Instant, patience_ms: u64) -> Option<Instant> {
         match self.state {
-            // What wanted this broker tries again when it may.
+            // The reconnect backoff ends.
             State::Down => Some(self.retry_at).filter(|at| *at > now),
-            // What wanted any broker tries another one then.
+            // Requests that any broker can serve then try another one.
             State::Connecting { .. } | State::Negotiating { .. } => {
                 let overdue = Some(self.begun.plus_millis(patience_ms)).filter(|at| *at > now);
                 overdue.into_iter().chain(self.expires()).min()

@@ -1,11 +1,10 @@
-//! Client machines: producer, consumer and admin client without IO, clock or thread.
+//! Sans-IO Kafka clients: producer, consumer and admin state machines.
 //!
-//! The simulator's workloads, the command line and tests drive the same machines. Each decides what
-//! to send to which broker and when to send it again; its host owns sockets and clock and speaks
-//! [`ClientMachine`]. Read [`Producer`] or [`Consumer`] first.
+//! The simulator's workloads, the command line and tests drive the same machines. Each routes and retries its requests; the host
+//! owns sockets and the clock, and drives it through [`ClientMachine`]. Start with [`Producer`] or [`Consumer`].
 //!
-//! What a broker sends is bounded before it is decoded and checked after it; a broker that breaks
-//! the protocol is disconnected, never believed and never a reason to panic.
+//! Responses are bounded before decoding and validated afterwards. A protocol violation closes the connection and never causes a
+//! panic.
 
 mod admin;
 pub(crate) mod backoff;

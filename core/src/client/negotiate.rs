@@ -1,4 +1,4 @@
-//! The first question on every connection: which versions of which API the broker speaks.
+//! Negotiates API versions on each new connection.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Takes the answer. An older broker refuses our version and names its own (KIP-511).
+    /// Handles the ApiVersions response. An older broker rejects our version and reports its own (KIP-511).
     pub(super) fn on_versions(&mut self, now: Instant, peer: Peer, tried: i16, frame: &Bytes) {
         let answer = self.decode::<ApiVersionsRequestData>(now, peer, tried, frame);
         let Some(answer) = answer else { return };
@@ -57,7 +57,7 @@ impl<T> Network<T> {
     }
 }
 
-/// Keeps what this client could ask; a hostile broker may name anything.
+/// Keeps only known APIs; a hostile broker may list anything.
 fn known(answer: &ApiVersionsResponseData) -> BTreeMap<ApiKey, VersionRange> {
     let lines = answer.api_keys.iter();
     lines

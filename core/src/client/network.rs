@@ -1,8 +1,7 @@
-//! What all clients share: connections to brokers, requests and their answers, metadata.
+//! The network layer of all clients, like Kafka's `NetworkClient`: connections, versions, correlation, timeouts and metadata.
 //!
-//! It decides when to connect to whom, which version of each API to speak, which answer belongs to
-//! which request, and when to give up. A machine above it asks for a broker ([`Network::ensure`]),
-//! sends, and is told how each request ended, exactly once ([`Network::poll_reply`]).
+//! A client connects with [`Network::ensure`], sends requests, and receives each one's outcome exactly once from
+//! [`Network::poll_reply`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -22,50 +21,47 @@ use crate::{
     time::Instant,
 };
 
-/// Whom a connection leads to.
+/// The remote end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Peer {
     /// A broker named by metadata.
     Broker(NodeId),
-    /// An address of the bootstrap list, by position; who answers there is not known.
+    /// An index into the bootstrap list; the broker id is unknown.
     Bootstrap(usize),
     /// A group member's own connection to its coordinator: a held JoinGroup blocks every request behind it.
     Coordinator,
 }
 
-/// What a request was for.
+/// The context of an in-flight request.
 #[derive(Clone, Debug)]
 pub(super) enum Tag<T> {
     Negotiate,
-    /// Metadata, with the number of the question: several brokers may be asked the same.
+    /// A metadata refresh, by id; hedged requests share the id.
     Metadata(u64),
     Caller(T),
 }
 
-/// Why there is no answer.
+/// Why a request got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Loss {
-    /// The request was never handed out.
+    /// The request never reached the driver.
     NotSent,
-    /// The connection ended first.
     Disconnected,
-    /// The answer took too long.
     TimedOut,
-    /// The answer cannot be read.
     Malformed,
 }
 
 /// How a request ended.
 #[derive(Debug)]
 pub(super) enum Reply<T> {
-    /// It was answered; [`Network::decode`] reads the frame.
+    /// The response, to be read with [`Network::decode`].
     Answer {
         peer: Peer,
         tag: T,
         version: i16,
         frame: Bytes,
     },
-    /// It was not, and nobody knows whether the broker acted on it.
+    /// No response; the broker may or may not have processed the request.
     Lost { tag: T, loss: Loss },
 }
 
@@ -75,7 +71,7 @@ enum Wire {
     Close(ConnectionId),
 }
 
-/// Connections, requests, metadata; `T` is what a machine attaches to its requests.
+/// `T` is the context that a client attaches to its requests.
 pub(super) struct Network<T> {
     pub(super) config: ClientConfig,
     pub(super) rng: ChaCha8Rng,
@@ -160,7 +156,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Gives up links that took too long. Only a time-out says so: with anything else that came there may be more on its way.
+    /// Closes timed-out connections. Runs only on a timeout input: after any other input, responses may still be queued.
     fn expire(&mut self, now: Instant) {
         let late = |link: &Link<Tag<T>>| link.expires().is_some_and(|at| at <= now);
         let late: Vec<Peer> = self
@@ -191,7 +187,6 @@ impl<T> Network<T> {
         })
     }
 
-    /// Returns when the network next needs attention after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let patience = self.config.broker_patience_ms;
         let links = self.links.values();
@@ -200,7 +195,7 @@ impl<T> Network<T> {
         links.chain(refreshes.filter(|at| *at > now)).min()
     }
 
-    /// Says whether requests can be sent to a broker; starts to connect if not.
+    /// Returns whether requests can be sent to a broker; starts to connect if not.
     ///
     /// A dead broker cannot redirect its clients, so metadata is refreshed for as long as a needed broker is unreachable.
     pub(super) fn ensure(&mut self, now: Instant, peer: Peer) -> bool {
@@ -227,25 +222,23 @@ impl<T> Network<T> {
         }
     }
 
-    /// Says whether a broker owes an answer for so long that others are asked where they can help.
+    /// Returns whether a response is so overdue that other brokers should be tried.
     fn is_silent(&self, now: Instant, link: &Link<Tag<T>>) -> bool {
         let patience = self.config.broker_patience_ms;
         let since = link.owes_since();
         since.is_some_and(|since| since.plus_millis(patience) <= now)
     }
 
-    /// Says whether a broker is worth waiting for: it neither keeps silent nor stays away.
+    /// Returns whether a broker is worth waiting for: it is neither unresponsive nor unreachable.
     pub(super) fn is_hopeful(&self, now: Instant, peer: Peer) -> bool {
         let link = self.links.get(&peer);
         link.is_some_and(|link| link.failures() <= 1 && !self.is_silent(now, link))
     }
 
-    /// Returns a broker that is ready for a request that any broker can answer: the one with the
-    /// fewest requests in flight. If there is none, starts to connect to one, and to the next one
-    /// beside it when it keeps silent.
+    /// Returns the ready broker with the fewest requests in flight. If none is ready, starts connecting to one, and to another in
+    /// parallel if that is slow.
     ///
-    /// Brokers that are silent, or that were `asked` already, are returned only if there is no other
-    /// to try.
+    /// Unresponsive brokers and those in `asked` are a last resort.
     pub(super) fn any_peer(&mut self, now: Instant, asked: &BTreeSet<Peer>) -> Option<Peer> {
         let links = self.links.range(..Peer::Coordinator);
         let ready = links.clone().filter(|(_, link)| link.is_ready());
@@ -263,7 +256,7 @@ impl<T> Network<T> {
         {
             return None;
         }
-        // The bootstrap list again when no broker known by name answers.
+        // Fall back to the bootstrap list when no known broker responds.
         let known = |peer: &Peer| matches!(peer, Peer::Broker(_));
         let lost = self
             .links
@@ -284,7 +277,6 @@ impl<T> Network<T> {
         }
     }
 
-    /// Returns the number of requests to a broker that wait for an answer.
     pub(super) fn in_flight(&self, peer: Peer) -> usize {
         self.links.get(&peer).map_or(0, Link::in_flight)
     }
@@ -294,7 +286,7 @@ impl<T> Network<T> {
         self.links.get(&peer)?.version(api, cap)
     }
 
-    /// Sends a request whose end is told by [`poll_reply`](Self::poll_reply).
+    /// Sends a request; [`poll_reply`](Self::poll_reply) reports its outcome.
     pub(super) fn send<R: ClientRequest>(
         &mut self,
         now: Instant,
@@ -313,7 +305,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Sends a request that is never answered: Produce with acks=0. Says whether it was handed out.
+    /// Sends a Produce with acks=0, which has no response. Returns whether it was passed to the driver.
     pub(super) fn send_unanswered<R: ClientRequest>(
         &mut self,
         peer: Peer,
@@ -329,7 +321,7 @@ impl<T> Network<T> {
         Ok(connection.is_some())
     }
 
-    /// Reads an answer. One that cannot be read ends the connection.
+    /// Decodes a response, and closes the connection if it is malformed.
     pub(super) fn decode<R: ClientRequest>(
         &mut self,
         now: Instant,
@@ -346,7 +338,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Takes in a hint about a new leader; asks for metadata if the hint is not enough.
+    /// Applies a leader hint, and refreshes metadata if the hint is insufficient.
     pub(super) fn hint_leader(&mut self, partition: &TopicPartition, leader: i32, epoch: i32) {
         let leader = NodeId(leader);
         let known = self.cluster.brokers.contains_key(&leader);
@@ -398,7 +390,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Closes a connection; what was in flight is lost.
+    /// Closes a connection and fails its in-flight requests.
     pub(super) fn close(&mut self, now: Instant, peer: Peer, loss: Loss) {
         let connection = self.links.get(&peer).and_then(Link::connection);
         if let Some(connection) = connection {
@@ -408,7 +400,7 @@ impl<T> Network<T> {
         self.lose(now, peer, loss);
     }
 
-    /// Lets a connection stand for another peer: the bootstrap address was a broker's own.
+    /// Reassigns a bootstrap connection to the broker that has its address.
     pub(super) fn rename(&mut self, from: Peer, to: Peer) {
         let Some(link) = self.links.remove(&from) else {
             return;

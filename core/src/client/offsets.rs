@@ -1,4 +1,4 @@
-//! ListOffsets, as consumers and admin clients ask it.
+//! ListOffsets requests and results, shared by the consumer and the admin client.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::{
     time::Timestamp,
 };
 
-/// Which offset of a partition is wanted.
+/// The offset to look up in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first one.
+    /// The log start offset.
     Earliest,
     /// The end: the high watermark.
     Latest,
@@ -32,13 +32,13 @@ impl OffsetSpec {
             Self::Latest => -1,
             Self::Earliest => -2,
             Self::MaxTimestamp => -3,
-            // Negative times would mean something else; every record is younger.
+            // Negative values are sentinels on the wire; 0 matches every record too.
             Self::AtOrAfter(at) if at.as_millis() < 0 => 0,
             Self::AtOrAfter(at) => at.as_millis(),
         }
     }
 
-    /// Returns the first version of ListOffsets that can say it.
+    /// Returns the lowest ListOffsets version that supports this lookup.
     pub(super) const fn version_min(self) -> i16 {
         match self {
             Self::MaxTimestamp => 7,
@@ -47,12 +47,12 @@ impl OffsetSpec {
     }
 }
 
-/// The offset of a partition that was asked for.
+/// The ListOffsets result for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
     /// The error, or none.
     pub error: ErrorCode,
-    /// The offset; -1 if no record is that young.
+    /// The offset; -1 if no record is at or after the timestamp.
     pub offset: Offset,
     /// The timestamp of the record at the offset; -1 unless it was found by time.
     pub timestamp: Timestamp,

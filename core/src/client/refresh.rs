@@ -1,7 +1,6 @@
-//! When metadata is asked for, and what an answer changes.
+//! Schedules metadata refreshes and applies their responses.
 //!
-//! One question is out at a time. A broker that keeps silent is not waited for: the same question
-//! goes to another one beside it, and the first answer counts.
+//! One refresh runs at a time. If the broker is slow, the request is hedged to another one and the first response wins.
 
 use std::collections::BTreeSet;
 
@@ -28,21 +27,21 @@ pub(super) const STALL_MS: u64 = 2_000;
 /// returns the same stale leaders forever.
 const ROTATE_AFTER: u32 = 5;
 
-/// What metadata is wanted and when it is next asked for.
+/// The tracked topics and the refresh schedule.
 #[derive(Clone, Debug)]
 pub(super) struct Refresh {
     topics: BTreeSet<TopicName>,
     needed: bool,
-    /// Who was asked the present question and may answer it yet.
+    /// The brokers with a request of the current refresh in flight.
     asked: BTreeSet<Peer>,
-    /// The number of the present question; answers to others come too late.
+    /// The id of the current refresh; responses with other ids are stale.
     question: u64,
-    /// When another broker is asked beside them.
+    /// When to send a hedged request to another broker.
     beside_at: Instant,
     failures: u32,
-    /// Not earlier, so that brokers are not flooded.
+    /// Rate-limits refreshes.
     not_before: Instant,
-    /// When the last answer is too old.
+    /// When the cached metadata expires.
     stale_at: Instant,
     /// When the last response arrived.
     pub(super) updated_at: Instant,
@@ -68,12 +67,12 @@ impl Refresh {
         }
     }
 
-    /// Wants fresh metadata soon.
+    /// Schedules a refresh.
     pub(super) const fn request(&mut self) {
         self.needed = true;
     }
 
-    /// Wants to know about a topic from now on.
+    /// Starts tracking a topic.
     pub(super) fn want(&mut self, topic: &TopicName) {
         if !self.topics.contains(topic) {
             self.topics.insert(topic.clone());
@@ -81,7 +80,6 @@ impl Refresh {
         }
     }
 
-    /// Does not want to know about a topic any more.
     pub(super) fn forget(&mut self, topic: &TopicName) {
         self.topics.remove(topic);
     }
@@ -103,7 +101,6 @@ impl Refresh {
         self.responders.insert(peer);
     }
 
-    /// Returns when metadata is next to be asked for.
     pub(super) fn due(&self) -> Option<Instant> {
         if !self.asked.is_empty() {
             Some(self.beside_at)
@@ -125,7 +122,7 @@ impl<T> Network<T> {
         Some(since.max(self.refresh.updated_at).plus_millis(STALL_MS))
     }
 
-    /// Asks for metadata if it is time and a broker is ready to be asked.
+    /// Sends a Metadata request if one is due and a broker is ready.
     pub(super) fn refresh_metadata(&mut self, now: Instant) {
         if self.stall_check_at().is_some_and(|at| at <= now) {
             self.refresh.request();
@@ -161,7 +158,7 @@ impl<T> Network<T> {
         let refresh = &mut self.refresh;
         if asked.is_empty() {
             refresh.question += 1;
-            // Not when it is asked once more: the first to answer may know nothing of later wishes.
+            // A hedged request must not clear this: the original may win, and it predates later refresh requests.
             refresh.needed = false;
         }
         refresh.asked.insert(peer);
@@ -172,7 +169,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// One broker will not answer; others that were asked may.
+    /// Handles one lost request; hedged ones may still succeed.
     pub(super) fn metadata_lost(&mut self, now: Instant, peer: Peer, question: u64) {
         let refresh = &mut self.refresh;
         let was_asked = refresh.question == question && refresh.asked.remove(&peer);
@@ -204,7 +201,7 @@ impl<T> Network<T> {
             return;
         }
         let answer = self.decode::<MetadataRequestData>(now, peer, version, frame);
-        // Without a broker there is nobody to talk to: a broker that has only just started.
+        // A broker that has just started may list no brokers, which is unusable.
         let Some(mut answer) = answer.filter(|answer| !answer.brokers.is_empty()) else {
             self.metadata_lost(now, peer, question);
             return;
@@ -232,7 +229,7 @@ impl<T> Network<T> {
         }
     }
 
-    /// Makes the links those of the brokers in the metadata.
+    /// Updates the connections to match the brokers in the metadata.
     fn follow_brokers(&mut self, now: Instant) {
         let brokers = self.cluster.brokers.clone();
         for (id, address) in &brokers {

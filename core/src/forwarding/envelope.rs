@@ -1,4 +1,4 @@
-//! Envelopes: sealed by a broker, opened by the controller, and back.
+//! Wraps and unwraps forwarded requests and their responses in Envelope messages.
 
 use std::net::IpAddr;
 
@@ -16,29 +16,28 @@ use crate::{
 /// The version of Envelope that is sent.
 pub const ENVELOPE: i16 = 0;
 
-/// A client's request that a broker sent on.
+/// A client request that a broker forwarded.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Forwarded {
     /// The request. Its header is the broker's own: the client's id stays with the broker.
     pub request: Request,
-    /// Who asks.
+    /// The client's principal.
     pub principal: Principal,
-    /// From where.
+    /// The client's address.
     pub client: IpAddr,
 }
 
-/// What became of a request that was sent on.
+/// The outcome of a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answered {
-    /// The answer, header and body.
+    /// The response, header and body.
     Frame(Bytes),
-    /// Whoever was asked is not the active controller: the request is to be sent again.
+    /// The receiver is not the active controller; retry the request.
     NotController,
     /// The request failed for a reason that is not the client's: UNKNOWN_SERVER_ERROR.
     Failed,
 }
 
-/// Says whether brokers send requests of an API on.
 const fn is_forwardable(api: ApiKey) -> bool {
     matches!(
         api,
@@ -82,12 +81,12 @@ pub fn seal(
         .with_client_host_address(address))
 }
 
-/// Opens an envelope.
+/// Unwraps a forwarded request.
 ///
 /// # Errors
 ///
-/// Returns the error that the envelope is answered with: PRINCIPAL_DESERIALIZATION_FAILURE for a principal that cannot be read,
-/// UNSUPPORTED_VERSION for a request that cannot, INVALID_REQUEST for an address that is none and for an API that is not sent on.
+/// Returns the Envelope error code: PRINCIPAL_DESERIALIZATION_FAILURE for a malformed principal, UNSUPPORTED_VERSION for an
+/// undecodable request, INVALID_REQUEST for an invalid address or an API that cannot be forwarded.
 pub fn unseal(envelope: &EnvelopeRequestData) -> Result<Forwarded, ErrorCode> {
     let principal = envelope.request_principal.as_ref();
     let principal = principal.and_then(|bytes| Principal::from_bytes(bytes).ok());
@@ -118,14 +117,13 @@ fn address(bytes: &Bytes) -> Option<IpAddr> {
     <[u8; 16]>::try_from(&bytes[..]).ok().map(IpAddr::from)
 }
 
-/// Writes the answer to a request that came in an envelope, header and body as the client will get them.
+/// Wraps the response to a forwarded request, with header and body as the client will receive them.
 ///
-/// An answer that only says that this is not the active controller becomes the envelope's own error, so that the broker asks
-/// again instead of handing it on.
+/// NOT_CONTROLLER becomes the envelope's own error, so that the broker retries instead of relaying it.
 ///
 /// # Errors
 ///
-/// Returns an [`EncodeError`] for an answer that the client's version cannot say.
+/// Returns an [`EncodeError`] if the response cannot be encoded in the client's version.
 pub fn answer(
     version: i16,
     correlation_id: i32,
@@ -139,13 +137,13 @@ pub fn answer(
     Ok(EnvelopeResponseData::default().with_response_data(Some(frame)))
 }
 
-/// Writes the answer to an envelope that cannot be opened.
+/// Builds the error response to an invalid envelope.
 #[must_use]
 pub fn refuse(error: ErrorCode) -> EnvelopeResponseData {
     EnvelopeResponseData::default().with_error_code(error.code())
 }
 
-/// Reads the answer to an envelope.
+/// Unwraps an Envelope response.
 #[must_use]
 pub fn open_answer(correlation_id: i32, answer: &EnvelopeResponseData) -> Answered {
     match ErrorCode::from_code(answer.error_code) {
@@ -159,12 +157,12 @@ pub fn open_answer(correlation_id: i32, answer: &EnvelopeResponseData) -> Answer
     }
 }
 
-/// Says whether an answer is one to the client's request: a mix-up must not reach the client.
+/// Checks the correlation id, so that a client never receives another request's response.
 fn answers(correlation_id: i32, data: &Bytes) -> bool {
     data.first_chunk().map(|bytes| i32::from_be_bytes(*bytes)) == Some(correlation_id)
 }
 
-/// Says whether an answer says anywhere that whoever gave it is not the active controller.
+/// Returns whether any error in the response means that its sender is not the active controller.
 pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
     let code = ErrorCode::NotController.code();
     match body {
@@ -203,7 +201,7 @@ pub(crate) fn says_not_controller(body: &ResponseBody) -> bool {
             body.error_code == ErrorCode::NotLeaderOrFollower.code()
         }
         ResponseBody::DescribeQuorum(body) => {
-            // What the quorum's log says is about a partition's leader, and means the same.
+            // For the metadata log, NOT_LEADER_OR_FOLLOWER means NOT_CONTROLLER.
             let code = ErrorCode::NotLeaderOrFollower.code();
             let mut partitions = body.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.any(|it| it.error_code == code)

@@ -1,17 +1,15 @@
-//! What brokers send on to the active controller for their clients: what they ask, in an envelope that says who asked
-//! and from where (KIP-590).
+//! Forwards client requests to the active controller, in an Envelope with the client's principal and address (KIP-590).
 //!
-//! | the controller says | the broker |
+//! | the controller returns | the broker |
 //! | --- | --- |
-//! | an answer | tells the client, in the client's version |
-//! | NOT_CONTROLLER | asks again, of whoever leads then |
-//! | another error | answers UNKNOWN_SERVER_ERROR: the client cannot know what an envelope's errors mean |
+//! | a response | relays it in the client's version |
+//! | NOT_CONTROLLER | retries with the current leader |
+//! | another error | returns UNKNOWN_SERVER_ERROR: Envelope errors mean nothing to a client |
 //!
-//! Kafka's brokers close the client's connection where the controller does not speak the request's version. Here the version is the
-//! broker's choice, and the client could do nothing about it.
+//! Kafka's brokers close the client's connection if the controller does not support the request's version. Here the broker chooses
+//! the version, so the client could not fix that.
 //!
-//! This module is pure: it makes and opens envelopes. How long a request is tried again, and over which link, is the host's
-//! matter.
+//! This module only encodes and decodes envelopes. The host handles retries and connections.
 
 mod envelope;
 mod principal;

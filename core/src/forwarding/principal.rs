@@ -1,4 +1,4 @@
-//! Who asks, as Kafka's own principals are written in an envelope.
+//! Serializes a client's principal for an Envelope, in Kafka's format.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -10,11 +10,11 @@ const VERSION: i16 = 0;
 /// A client, as its connection authenticated it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
-    /// What it is; `User` but for custom builders.
+    /// The principal type; `User` except with custom principal builders.
     pub kind: String,
-    /// Its name.
+    /// The principal name, without the type.
     pub name: String,
-    /// Whether a delegation token vouched for it.
+    /// Whether it authenticated with a delegation token.
     pub is_token_authenticated: bool,
 }
 
@@ -24,7 +24,7 @@ pub struct Principal {
 pub struct PrincipalFault;
 
 impl Principal {
-    /// Returns whoever comes by a listener without authentication.
+    /// Returns `User:ANONYMOUS`, the principal of an unauthenticated listener.
     #[must_use]
     pub fn anonymous() -> Self {
         Self {
@@ -34,7 +34,7 @@ impl Principal {
         }
     }
 
-    /// Writes the principal behind its version.
+    /// Encodes the principal with a version prefix.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! Envelopes there and back.
+//! Round trips and errors of Envelope messages.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -109,7 +109,7 @@ fn envelope_that_cannot_be_opened_is_refused_as_kafka_refuses_it() {
 fn client_gets_the_controllers_answer_as_if_it_had_asked_there() {
     let answer = answer(7, 77, created(ErrorCode::TopicAlreadyExists)).unwrap();
     let Answered::Frame(frame) = open_answer(77, &answer) else {
-        panic!("an answer");
+        panic!("a response");
     };
     let (id, read) = decode_response::<CreateTopicsRequestData>(7, &frame).expect("whole");
     assert_eq!(id, 77);
@@ -118,7 +118,7 @@ fn client_gets_the_controllers_answer_as_if_it_had_asked_there() {
     assert_eq!(
         open_answer(78, &answer),
         Answered::Failed,
-        "an answer to another request"
+        "a response to another request"
     );
 }
 

@@ -1,20 +1,20 @@
-//! What goes over a link, and how it ends.
+//! The types of inter-node RPC: traffic classes, requests, results and driver outputs.
 
 use bytes::Bytes;
 
 use crate::ids::{ConnectionId, NodeId};
 
-/// What a connection to another node is for; each lane is a connection of its own.
+/// A class of inter-node traffic. Each lane has its own connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Votes, and the log of the controller quorum.
     Quorum,
     /// Data of partitions that the other node leads.
     Replication,
-    /// This node's own requests for the active controller: registration, heartbeats, in-sync sets.
+    /// This node's controller requests: registration, heartbeats and ISR changes.
     Controller,
-    /// What clients ask of the active controller. It answers one request of a connection after the other, some only when they are
-    /// committed, and a heartbeat must not wait for that.
+    /// Forwarded client requests. The controller responds in order, sometimes only after a commit, so these must not share a
+    /// connection with heartbeats.
     Clients,
 }
 
@@ -28,7 +28,7 @@ impl Lane {
     ];
 }
 
-/// A call's number, chosen by whoever calls; its answer carries it.
+/// A caller-chosen id, returned with the call's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
@@ -37,24 +37,24 @@ pub struct CallId(pub u64);
 pub struct Call {
     /// Kafka's key of the API.
     pub api_key: i16,
-    /// The version of the request and of its answer.
+    /// The API version of the request and its response.
     pub version: i16,
     /// The request, without its header.
     pub body: Bytes,
-    /// How long to wait for the answer, from now on.
+    /// The timeout, counted from when the call is submitted.
     pub timeout_ms: u64,
-    /// The largest answer that is taken, its header included.
+    /// The maximum response size, including the header.
     pub answer_bytes_max: usize,
 }
 
-/// Why a call has no answer.
+/// Why a call got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// Nobody said how to reach the node; the call was not sent.
+    /// The node has no known address; the call was not sent.
     #[error("the node has no address for this listener")]
     NoAddress,
-    /// As many calls wait for this link as may; the call was not sent.
+    /// The link's queue is full; the call was not sent.
     #[error("too many pending requests to the node")]
     Overloaded,
     /// The request does not fit a frame; it was not sent.
@@ -63,10 +63,10 @@ pub enum CallError {
     /// The connection could not be made or is gone; the other node may have acted on the call.
     #[error("the connection is lost")]
     LinkLost,
-    /// The answer did not come in time; the other node may have acted on the call.
+    /// The response timed out; the other node may have acted on the call.
     #[error("the request timed out")]
     TimedOut,
-    /// The answer cannot be one; the other node may have acted on the call.
+    /// The response is invalid; the other node may have acted on the call.
     #[error("the response is malformed or too large")]
     Malformed,
 }
@@ -74,19 +74,18 @@ pub enum CallError {
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// Which call.
+    /// The completed call.
     pub id: CallId,
-    /// Whom it went to.
+    /// The destination node.
     pub node: NodeId,
-    /// The answer's body, or why there is none.
+    /// The response body, or the error.
     pub outcome: Result<Bytes, CallError>,
 }
 
-/// What the links want done, in order.
+/// An action for the driver, to be performed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerOutput {
-    /// Make a connection, and tell [`Peers::on_dialled`](super::Peers::on_dialled) or
-    /// [`Peers::on_closed`](super::Peers::on_closed).
+    /// Connect, then call [`Peers::on_dialled`](super::Peers::on_dialled) or [`Peers::on_closed`](super::Peers::on_closed).
     Dial {
         /// The connection's number, never used before.
         connection: ConnectionId,
@@ -99,14 +98,14 @@ pub enum PeerOutput {
     },
     /// Send one frame.
     Send {
-        /// The connection; gone is fine.
+        /// The connection, which may already be closed.
         connection: ConnectionId,
         /// The frame with its length prefix.
         frame: Bytes,
     },
-    /// Close a connection, or give up making it. Nothing about it is expected any more.
+    /// Close a connection or abort the attempt. No further input is expected for it.
     Close {
-        /// The connection.
+        /// The connection to close.
         connection: ConnectionId,
     },
 }

@@ -1,34 +1,34 @@
-//! Limits and waits of links.
+//! Limits, timeouts and backoffs of inter-node connections.
 
 use super::Lane;
 
-/// What holds for one lane.
+/// The settings of one traffic class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LaneConfig {
     /// The wait before a lost connection is made again (`reconnect.backoff.ms`).
     pub backoff_ms: u64,
     /// The longest such wait, after many failures in a row (`reconnect.backoff.max.ms`).
     pub backoff_max_ms: u64,
-    /// How long a connection may take to stand (`socket.connection.setup.timeout.ms`).
+    /// The connect timeout (`socket.connection.setup.timeout.ms`).
     pub setup_timeout_ms: u64,
-    /// The most calls that are sent and not answered; further ones wait.
+    /// The most calls in flight; further ones are queued.
     pub in_flight_max: usize,
     /// The most calls that wait to be sent.
     pub waiting_max: usize,
     /// The most bytes of bodies that wait to be sent.
     pub waiting_bytes_max: usize,
-    /// The largest answer that any call on this lane may have.
+    /// The maximum response size on this lane.
     pub answer_bytes_max: usize,
 }
 
-/// What holds for all links of a node.
+/// The settings of a node's outbound connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerConfig {
-    /// What this node calls itself in headers.
+    /// The client id in request headers.
     pub client_id: String,
-    /// The quorum's lane.
+    /// The lane for Raft traffic.
     pub quorum: LaneConfig,
-    /// The data's lane.
+    /// The lane for replica fetches.
     pub replication: LaneConfig,
     /// The lane to the active controller.
     pub controller: LaneConfig,
@@ -37,7 +37,7 @@ pub struct PeerConfig {
 }
 
 impl PeerConfig {
-    /// Makes the settings of a node with Kafka's defaults, as far as it has such.
+    /// Returns Kafka's defaults, where Kafka has an equivalent setting.
     #[must_use]
     pub fn new(client_id: &str) -> Self {
         let lane = LaneConfig {
@@ -51,16 +51,16 @@ impl PeerConfig {
         };
         Self {
             client_id: client_id.to_owned(),
-            // `controller.quorum.retry.backoff.ms`: an election must not wait for a second. A voter that is cut off is
-            // given up sooner for the same reason (`controller.quorum.request.timeout.ms`).
+            // Elections must not stall, so the backoff (`controller.quorum.retry.backoff.ms`) and the timeout for an unreachable
+            // voter (`controller.quorum.request.timeout.ms`) are short.
             quorum: LaneConfig {
                 backoff_ms: 20,
                 backoff_max_ms: 200,
                 setup_timeout_ms: 2_000,
                 ..lane
             },
-            // The largest answer to a follower's fetch: `replica.fetch.response.max.bytes` is exceeded by one batch, which may
-            // be as large as a frame.
+            // A replica fetch response may exceed `replica.fetch.response.max.bytes` by one batch, which can be as large as a
+            // frame.
             replication: LaneConfig {
                 answer_bytes_max: 100 << 20,
                 ..lane
@@ -73,7 +73,7 @@ impl PeerConfig {
         }
     }
 
-    /// Returns what holds for a lane.
+    /// Returns a lane's settings.
     #[must_use]
     pub const fn lane(&self, lane: Lane) -> &LaneConfig {
         match lane {

@@ -1,4 +1,4 @@
-//! One lane to one node: an address, perhaps a connection, and the calls that are not answered.
+//! The connection state, queued calls and in-flight calls of one lane to one node.
 
 use std::{collections::VecDeque, mem};
 
@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::{Call, CallError, CallId};
 use crate::{client::Address, ids::ConnectionId, protocol::split_answer, time::Instant};
 
-/// A call that waits to be sent.
 #[derive(Clone, Debug)]
 pub(super) struct Waiting {
     pub(super) id: CallId,
@@ -15,7 +14,6 @@ pub(super) struct Waiting {
     pub(super) deadline: Instant,
 }
 
-/// A call that was sent.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     pub(super) id: CallId,
@@ -25,7 +23,6 @@ pub(super) struct Sent {
     pub(super) answer_bytes_max: usize,
 }
 
-/// How far a connection has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Down {
@@ -40,12 +37,11 @@ pub(super) enum State {
     },
 }
 
-/// A lane to a node.
 #[derive(Clone, Debug)]
 pub(super) struct Link {
     pub(super) address: Address,
     pub(super) state: State,
-    /// Connections in a row that brought no answer.
+    /// Consecutive connections that ended without a response.
     pub(super) failures: u32,
     waiting: VecDeque<Waiting>,
     waiting_bytes: usize,
@@ -100,13 +96,13 @@ impl Link {
         self.sent.push_back(sent);
     }
 
-    /// Returns whether there is something to make a connection for, and it is time.
+    /// Returns whether calls are queued and the reconnect backoff has passed.
     pub(super) fn wants_dial(&self, now: Instant) -> bool {
         !self.waiting.is_empty()
             && matches!(self.state, State::Down { retry_at } if retry_at <= now)
     }
 
-    /// Takes the oldest call that was sent if `frame` can be its answer; returns the answer's body.
+    /// Completes the oldest in-flight call if `frame` is a valid response to it, and returns the body.
     pub(super) fn answered(&mut self, frame: &Bytes) -> Option<(CallId, Bytes)> {
         let oldest = self.sent.front()?;
         if frame.len() > oldest.answer_bytes_max {
@@ -122,8 +118,7 @@ impl Link {
         Some((id, body))
     }
 
-    /// Forgets the connection; returns how every call ends. One whose time is over has timed out, and the oldest one sent
-    /// ends as `oldest` says.
+    /// Drops the connection and fails every call. Expired calls time out; the oldest in-flight call fails with `oldest`.
     pub(super) fn down(
         &mut self,
         now: Instant,
@@ -155,7 +150,7 @@ impl Link {
         ends
     }
 
-    /// Takes the calls that waited too long.
+    /// Removes the queued calls that have timed out.
     pub(super) fn overdue(&mut self, now: Instant) -> Vec<CallId> {
         let mut overdue = Vec::new();
         self.waiting.retain(|waiting| {
@@ -169,13 +164,12 @@ impl Link {
         overdue
     }
 
-    /// Returns whether the connection is of no more use: it does not come to stand, or an answer does not come.
+    /// Returns whether the connection attempt or an in-flight call has timed out.
     pub(super) fn is_stuck(&self, now: Instant) -> bool {
         let dialling = matches!(self.state, State::Dialling { deadline, .. } if deadline <= now);
         dialling || self.sent.iter().any(|sent| sent.deadline <= now)
     }
 
-    /// Returns when the link next needs attention.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let state = match self.state {
             State::Down { retry_at } => Some(retry_at).filter(|_| !self.waiting.is_empty()),

@@ -1,22 +1,19 @@
-//! Links to other nodes: connections that this node dials, and the calls that go over them.
+//! The inter-node RPC client: outbound connections, request correlation and timeouts.
 //!
-//! **What it decides.** When to dial whom, what is sent on which connection, which answer belongs to which call, and when
-//! to give up. A machine names a node and a [`Lane`], hands over a request's body, and is told once how it ended. Lanes to
-//! one node are connections of their own, so that the quorum's log does not wait behind data.
+//! A caller submits a request body for a node and a [`Lane`] (a traffic class), and gets exactly one result. Each lane has its own
+//! connection (a link), so that Raft traffic never waits behind replication.
 //!
-//! | state of a link | a call | the driver | a deadline |
+//! | link state | new call | driver event | deadline |
 //! | --- | --- | --- | --- |
-//! | down | waits; the link dials, once its back-off is over | | waiting calls time out |
-//! | dialling | waits | stands: what waits is sent; failed: every call is [`CallError::LinkLost`] | given up, as if failed |
-//! | up | sent, at most so many at once, the rest wait | gone: every call is [`CallError::LinkLost`] | a sent call: the link is given up, for answers come in order; a waiting one: only that call |
+//! | down | queued; connects after the backoff | | queued calls time out |
+//! | dialling | queued | connected: queued calls are sent; failed: all get [`CallError::LinkLost`] | treated as failed |
+//! | up | sent up to the in-flight limit, else queued | closed: all get [`CallError::LinkLost`] | in flight: the link closes, as responses are ordered; queued: only that call fails |
 //!
-//! A connection is of no more use once it brings anything but the answer to its oldest call, in the size that the call
-//! allows. Connections are numbered and never reused: whatever comes of an earlier one is ignored. What is kept is bounded:
-//! calls and bytes that wait, calls in flight, and the size of each answer.
+//! Any frame other than the oldest call's response, within its size limit, closes the connection. Connection ids are never reused,
+//! and input for old ones is ignored. Queued calls and bytes, in-flight calls and response sizes are bounded.
 //!
-//! **What the host must guarantee.** It performs [`PeerOutput`]s in order, tells the end of each dial and of each
-//! connection, and calls [`Peers::on_timeout`] at [`Peers::deadline`]. It may lose a connection at any time, and need not
-//! tell of one that it was asked to close.
+//! The host must perform [`PeerOutput`]s in order, report each connect result and disconnect, and call [`Peers::on_timeout`] at
+//! [`Peers::deadline`]. It may lose a connection at any time, and need not report a requested close.
 
 mod call;
 mod config;

@@ -1,4 +1,4 @@
-//! All links of a node.
+//! Routes inter-node calls to their connections, and reconnects with backoff.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,7 +19,7 @@ use crate::{
 
 type Way = (NodeId, Lane);
 
-/// The links of this node to others.
+/// This node's outbound connections to other nodes.
 #[derive(Debug)]
 pub struct Peers {
     config: PeerConfig,
@@ -33,7 +33,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Makes links to nobody; `seed` decides on the jitter of back-offs.
+    /// Starts with no known nodes; `seed` drives the backoff jitter.
     ///
     /// Connections are numbered from `first_connection` on, with [`ConnectionId::dialled`].
     #[must_use]
@@ -50,9 +50,9 @@ impl Peers {
         }
     }
 
-    /// Says how to reach a node on a lane, or that it cannot be reached any more.
+    /// Sets or clears a node's address on a lane.
     ///
-    /// A connection to another address is closed, and its calls are lost; the same address changes nothing.
+    /// A change closes the existing connection and fails its calls.
     pub fn set_address(
         &mut self,
         now: Instant,
@@ -72,14 +72,14 @@ impl Peers {
         }
     }
 
-    /// Says that a node cannot be reached any more, on any lane.
+    /// Removes a node's addresses on all lanes.
     pub fn forget(&mut self, now: Instant, node: NodeId) {
         for lane in Lane::ALL {
             self.set_address(now, node, lane, None);
         }
     }
 
-    /// Calls a node; [`Self::poll_answer`] tells once how that ended.
+    /// Submits a request; [`Self::poll_answer`] returns its result exactly once.
     pub fn call(&mut self, now: Instant, node: NodeId, lane: Lane, id: CallId, call: Call) {
         let way = (node, lane);
         let limits = self.config.lane(lane);
@@ -102,7 +102,7 @@ impl Peers {
         self.advance(now, way);
     }
 
-    /// Notes that a connection stands.
+    /// Handles an established connection.
     pub fn on_dialled(&mut self, now: Instant, connection: ConnectionId) {
         let Some(way) = self.by_connection.get(&connection).copied() else {
             return;
@@ -115,7 +115,7 @@ impl Peers {
         }
     }
 
-    /// Takes one frame, without its length prefix.
+    /// Handles a received frame, without its length prefix.
     pub fn on_frame(&mut self, now: Instant, connection: ConnectionId, frame: &Bytes) {
         let Some(way) = self.by_connection.get(&connection).copied() else {
             return;
@@ -133,14 +133,14 @@ impl Peers {
         }
     }
 
-    /// Notes that a connection is gone, or could not be made.
+    /// Handles a disconnect or a failed connection attempt.
     pub fn on_closed(&mut self, now: Instant, connection: ConnectionId) {
         if let Some(way) = self.by_connection.remove(&connection) {
             self.lose(now, way, None);
         }
     }
 
-    /// Gives up what is overdue, and dials what may be dialled again.
+    /// Fails timed-out calls, and reconnects links whose backoff has passed.
     pub fn on_timeout(&mut self, now: Instant) {
         let due = |link: &Link| link.deadline().is_some_and(|deadline| deadline <= now);
         let ways: Vec<Way> = self
@@ -170,24 +170,24 @@ impl Peers {
         self.links.values().filter_map(Link::deadline).min()
     }
 
-    /// Returns the next thing to do.
+    /// Returns the next action for the driver.
     pub fn poll_output(&mut self) -> Option<PeerOutput> {
         self.outputs.pop_front()
     }
 
-    /// Returns how the next call ended.
+    /// Returns the next completed call.
     pub fn poll_answer(&mut self) -> Option<Answer> {
         self.answers.pop_front()
     }
 
-    /// Returns whether a connection to a node stands on a lane.
+    /// Returns whether a lane to a node is connected.
     #[must_use]
     pub fn is_up(&self, node: NodeId, lane: Lane) -> bool {
         let link = self.links.get(&(node, lane));
         link.is_some_and(|link| matches!(link.state, State::Up { .. }))
     }
 
-    /// Returns the number of calls to a node on a lane that are not answered, sent or not.
+    /// Returns the number of queued and in-flight calls to a node on a lane.
     #[must_use]
     pub fn unanswered(&self, node: NodeId, lane: Lane) -> usize {
         self.links
@@ -205,7 +205,7 @@ impl Peers {
         self.by_connection.get(&connection).copied()
     }
 
-    /// Dials, or sends what may be sent.
+    /// Connects, or sends queued calls.
     fn advance(&mut self, now: Instant, way: Way) {
         let limits = *self.config.lane(way.1);
         let Some(link) = self.links.get_mut(&way) else {
@@ -251,7 +251,7 @@ impl Peers {
         }
     }
 
-    /// Closes a connection; `oldest` says what its oldest call is answered.
+    /// Closes a connection; `oldest` is the error for its oldest call.
     fn close(&mut self, now: Instant, way: Way, oldest: Option<CallError>) {
         let connection = self.links.get(&way).and_then(Link::connection);
         if let Some(connection) = connection {
@@ -261,7 +261,7 @@ impl Peers {
         self.lose(now, way, oldest);
     }
 
-    /// Answers every call of a link whose connection is gone.
+    /// Fails every call of a disconnected link.
     fn lose(&mut self, now: Instant, way: Way, oldest: Option<CallError>) {
         let limits = self.config.lane(way.1);
         let backoff = Backoff {

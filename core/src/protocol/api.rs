@@ -11,7 +11,7 @@ pub enum Listener {
     Controller,
 }
 
-/// Where an API belongs.
+/// The listeners that serve an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scope {
     Broker,
@@ -29,19 +29,19 @@ pub struct VersionRange {
 }
 
 impl VersionRange {
-    /// Says whether `version` lies in the range.
+    /// Returns whether `version` lies in the range.
     #[must_use]
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 }
 
-/// What is known about one API.
+/// The name and version ranges of one API.
 #[derive(Clone, Copy, Debug)]
 pub struct ApiSpec {
     /// Kafka's name of the API.
     pub name: &'static str,
-    /// The versions that are decoded and answered.
+    /// The versions that the broker serves.
     pub served: VersionRange,
     /// The versions that ApiVersions names; wider than `served` for Produce only.
     pub advertised: VersionRange,
@@ -106,13 +106,13 @@ macro_rules! apis {
 from_table!(versions => apis);
 
 impl ApiKey {
-    /// Says whether `version` is decoded and answered.
+    /// Returns whether the broker serves `version`.
     #[must_use]
     pub const fn serves(self, version: i16) -> bool {
         self.spec().served.contains(version)
     }
 
-    /// Says whether the API is served on `listener`.
+    /// Returns whether the API is served on `listener`.
     #[must_use]
     pub const fn serves_on(self, listener: Listener) -> bool {
         match self.spec().scope {
@@ -122,7 +122,7 @@ impl ApiKey {
         }
     }
 
-    /// Says whether `version` uses compact types and tagged fields.
+    /// Returns whether `version` uses compact types and tagged fields.
     #[must_use]
     pub const fn is_flexible(self, version: i16) -> bool {
         version >= self.spec().flexible_from
@@ -157,7 +157,7 @@ impl std::fmt::Display for ApiKey {
 pub struct Advertised {
     /// The API.
     pub api: ApiKey,
-    /// Its versions, as told to clients.
+    /// The advertised versions.
     pub versions: VersionRange,
 }
 
@@ -173,7 +173,7 @@ pub fn advertised(listener: Listener) -> impl Iterator<Item = Advertised> {
         })
 }
 
-/// Returns what is advertised on `listener`, as an ApiVersions answer carries it.
+/// Returns the entries of the ApiVersions response on `listener`.
 #[must_use]
 pub fn api_versions(listener: Listener) -> Vec<ApiVersion> {
     advertised(listener)

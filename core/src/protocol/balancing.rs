@@ -24,21 +24,21 @@ pub enum BalanceCommand {
     Rebalance {
         /// Hands manually assigned partitions back to the balancer.
         include_manual: bool,
-        /// Only plans.
+        /// Returns the plan without applying it.
         dry_run: bool,
     },
     /// Moves all replicas off a broker, and unregisters it once it stops.
     Decommission {
-        /// The broker.
+        /// The broker to drain.
         broker: NodeId,
-        /// Only plans.
+        /// Returns the plan without applying it.
         dry_run: bool,
     },
     /// Starts no further moves of a rebalance.
     CancelRebalance,
     /// Lets a broker have replicas again.
     CancelDecommission {
-        /// The broker.
+        /// The draining broker.
         broker: NodeId,
     },
 }

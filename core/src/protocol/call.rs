@@ -1,4 +1,4 @@
-//! The frame around a call from one node to another: header and body, whatever the API.
+//! Frames inter-node requests and splits their responses, for any API.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kacrab_protocol::version::{request_header_version, response_header_version};
@@ -43,11 +43,11 @@ pub fn encode_call(
     Ok(buffer.freeze())
 }
 
-/// Splits the frame of a response, without its length prefix, into the correlation id and the body.
+/// Splits a response frame, without its length prefix, into the correlation id and the body.
 ///
 /// # Errors
 ///
-/// Returns a [`ResponseError`] for a damaged header; the connection is then of no more use.
+/// Returns a [`ResponseError`] for a malformed header; the connection must then be closed.
 pub fn split_answer(
     (api_key, version): (i16, i16),
     frame: &Bytes,

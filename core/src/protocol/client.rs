@@ -1,4 +1,4 @@
-//! The client's side: requests written, responses read, by the wire crate.
+//! Client-side request encoding and response decoding, using the wire crate.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,7 +11,7 @@ mod sealed {
     use bytes::{Bytes, BytesMut};
     use kacrab_protocol::Result;
 
-    /// What a request does on the wire; only messages of the wire crate have it.
+    /// The codec of a request; implemented only for the wire crate's messages.
     #[expect(
         unnameable_types,
         reason = "sealed: nobody else implements or calls it"
@@ -126,14 +126,13 @@ pub fn encode_request<R: ClientRequest>(
     Ok(buffer.freeze())
 }
 
-/// Reads a response frame, without its length prefix: the correlation id and the body.
+/// Decodes a response frame, without its length prefix, into the correlation id and the body.
 ///
-/// A broker that does not know the version of an ApiVersions request answers in version 0
-/// (KIP-511); such an answer is read as that.
+/// Also accepts the version 0 response that a broker sends for an unsupported ApiVersions version (KIP-511).
 ///
 /// # Errors
 ///
-/// Returns a [`ResponseError`] for a damaged frame; the connection is then of no more use.
+/// Returns a [`ResponseError`] for a malformed frame; the connection must then be closed.
 pub fn decode_response<R: ClientRequest>(
     version: i16,
     frame: &Bytes,
@@ -177,11 +176,11 @@ pub fn encode_body<R: ClientRequest>(version: i16, request: &R) -> Result<Bytes,
     Ok(buffer.freeze())
 }
 
-/// Reads the body of an answer to a call between nodes.
+/// Decodes the body of an inter-node response.
 ///
 /// # Errors
 ///
-/// Returns a [`ResponseError`] for a damaged body.
+/// Returns a [`ResponseError`] for a malformed body.
 pub fn decode_body<R: ClientRequest>(
     version: i16,
     mut body: Bytes,

@@ -1,4 +1,4 @@
-//! Where a partition's leader is (KIP-951), as Produce and Fetch answers say it.
+//! The leader hints of Produce and Fetch responses (KIP-951).
 
 use kacrab_protocol::KafkaString;
 
@@ -30,7 +30,7 @@ impl LeaderIdAndEpoch {
     }
 }
 
-/// How to reach a node.
+/// A node's advertised address.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeEndpoint {
     /// Its node id.

@@ -42,7 +42,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Says whether Kafka's own client retries after this error.
+            /// Returns whether Kafka's own client retries after this error.
             #[must_use]
             pub const fn is_retriable(self) -> bool {
                 match self {
@@ -54,7 +54,7 @@ macro_rules! error_codes {
 }
 
 impl ErrorCode {
-    /// Says whether this is anything but `NONE`.
+    /// Returns whether this is anything but `NONE`.
     #[must_use]
     pub const fn is_error(self) -> bool {
         !matches!(self, Self::None)

@@ -1,4 +1,4 @@
-//! What can be wrong with a frame, and what is done about it.
+//! Encoding and decoding errors, and how a connection reacts to them.
 
 use bytes::Bytes;
 use kacrab_protocol::ProtocolError;
@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::{ApiKey, unsupported_api_versions_response};
 
-/// What is wrong with one field.
+/// Why a field cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Fault {
@@ -61,7 +61,7 @@ pub enum Fault {
     /// Bytes are left after the last field.
     #[error("is followed by {0} more bytes")]
     Trailing(u64),
-    /// The wire crate refused what the checks let pass.
+    /// The wire crate rejected a message that passed the schema check.
     #[error("is rejected by the codec")]
     Codec,
 }
@@ -70,20 +70,20 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
-    /// The header is damaged.
+    /// The header is malformed.
     #[error("request header (API key {key:?}): {field} {fault}")]
     Header {
         /// The API key, if that much could be read.
         key: Option<i16>,
         /// The field.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the field is invalid.
         fault: Fault,
     },
-    /// Nobody serves this API here.
+    /// The API is not served on this listener.
     #[error("API key {key} version {version} is not served on this listener")]
     UnknownApi {
-        /// The key.
+        /// The request's API key.
         key: i16,
         /// The version.
         version: i16,
@@ -100,7 +100,7 @@ pub enum DecodeError {
         /// The correlation id.
         correlation_id: i32,
     },
-    /// The body is damaged.
+    /// The body is malformed.
     #[error("{api} version {version}: {field} {fault}")]
     Body {
         /// The API.
@@ -111,7 +111,7 @@ pub enum DecodeError {
         correlation_id: i32,
         /// The field, in Kafka's spelling.
         field: &'static str,
-        /// What is wrong with it.
+        /// Why the field is invalid.
         fault: Fault,
     },
 }
@@ -119,16 +119,16 @@ pub enum DecodeError {
 /// What the connection does after a [`DecodeError`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultAction {
-    /// Send this frame, length prefix included, in the request's turn and go on.
+    /// Send this frame, length prefix included, in request order, and keep the connection open.
     Answer(Bytes),
     /// Close the connection, as Kafka does; the error is the reason to log.
     Close,
 }
 
 impl DecodeError {
-    /// Says what to do, as Kafka 4.3 does: an ApiVersions request of any other version is answered
-    /// in version 0 with UNSUPPORTED_VERSION and the versions served (KIP-511); everything else
-    /// closes the connection, because nothing tells how to encode an answer.
+    /// Returns the action that Kafka 4.3 takes. An unsupported ApiVersions version gets a version 0 response with
+    /// UNSUPPORTED_VERSION and the served versions (KIP-511). Any other error closes the connection, because no response can be
+    /// encoded.
     #[must_use]
     pub fn action(&self) -> FaultAction {
         match self {
@@ -153,12 +153,12 @@ impl DecodeError {
     }
 }
 
-/// What the wire crate had against a message; opaque, so that the crate can be replaced.
+/// An error of the wire crate; opaque, so that the crate can be replaced.
 #[derive(Debug, Error)]
 #[error(transparent)]
 pub struct CodecFault(#[from] ProtocolError);
 
-/// A message of our own that cannot be written.
+/// Why an outgoing message cannot be encoded.
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum EncodeError {
@@ -170,20 +170,20 @@ pub enum EncodeError {
         /// The version.
         version: i16,
     },
-    /// A value is longer than its length field can say.
+    /// A value overflows its length field.
     #[error("{field} is too long")]
     TooLong {
         /// The field.
         field: &'static str,
     },
-    /// The wire crate refused the message.
+    /// The wire crate rejected the message.
     #[error("{api} version {version} cannot be written")]
     Codec {
         /// The API.
         api: ApiKey,
         /// The version.
         version: i16,
-        /// Its reason.
+        /// The wire crate's error.
         source: CodecFault,
     },
 }
@@ -192,13 +192,13 @@ pub enum EncodeError {
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum ResponseError {
-    /// The frame is too short for a header, or its tagged fields are damaged.
+    /// The frame is too short for a header, or its tagged fields are malformed.
     #[error("response header: {fault}")]
     Header {
-        /// What is wrong.
+        /// Why the header is invalid.
         fault: Fault,
     },
-    /// The body is damaged.
+    /// The body is malformed.
     #[error("{api} version {version} response cannot be read")]
     Body {
         /// The API.

@@ -1,4 +1,4 @@
-//! Fetch requests, versions 4 to 18.
+//! Decodes Fetch requests, versions 4 to 18.
 
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
@@ -10,7 +10,7 @@ use super::{
 /// A Fetch request of a consumer or a follower.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchRequest {
-    /// The cluster the sender believes to talk to.
+    /// The cluster id that the sender expects.
     pub cluster_id: Option<KafkaString>,
     /// The follower, or -1 for a consumer; one field for what version 15 moved into a tag.
     pub replica_id: i32,
@@ -18,9 +18,9 @@ pub struct FetchRequest {
     pub replica_epoch: i64,
     /// How long to wait for `min_bytes`.
     pub max_wait_ms: i32,
-    /// The least bytes worth an answer before `max_wait_ms`.
+    /// The bytes to accumulate before responding, unless `max_wait_ms` passes.
     pub min_bytes: i32,
-    /// The most bytes of the whole answer.
+    /// The size limit of the whole response.
     pub max_bytes: i32,
     /// 0 for READ_UNCOMMITTED, 1 for READ_COMMITTED.
     pub isolation_level: i8,
@@ -28,9 +28,9 @@ pub struct FetchRequest {
     pub session_id: i32,
     /// The epoch of the fetch session, or -1.
     pub session_epoch: i32,
-    /// What to read, by topic.
+    /// The topics to fetch.
     pub topics: Few<FetchTopic>,
-    /// What to drop from the fetch session.
+    /// The partitions to remove from the fetch session.
     pub forgotten_topics: Few<ForgottenTopic>,
     /// The rack of the consumer, or empty (KIP-392).
     pub rack_id: KafkaString,
@@ -43,7 +43,7 @@ pub struct FetchTopic {
     pub topic: KafkaString,
     /// The topic's id, from version 13; zero before.
     pub topic_id: KafkaUuid,
-    /// What to read, by partition.
+    /// The partitions to fetch.
     pub partitions: Few<FetchPartition>,
 }
 
@@ -60,7 +60,7 @@ pub struct FetchPartition {
     pub last_fetched_epoch: i32,
     /// The follower's log start offset, or -1.
     pub log_start_offset: i64,
-    /// The most bytes of this partition.
+    /// The size limit for this partition.
     pub partition_max_bytes: i32,
     /// The follower's directory, or zero (KIP-853).
     pub replica_directory_id: KafkaUuid,
@@ -138,7 +138,7 @@ impl FetchRequest {
     }
 }
 
-/// Refuses a known tag in a version before it was invented, as Kafka does.
+/// Rejects a known tag in a version that predates it, as Kafka does.
 fn known_since(since: i16, version: i16, tag: u32) -> Read<()> {
     if version >= since {
         Ok(())

@@ -1,7 +1,6 @@
-//! Fetch responses, versions 4 to 18, written as a head with gaps for the records.
+//! Encodes Fetch responses, versions 4 to 18, with gaps for zero-copy records.
 //!
-//! The records of an answer are ranges of segment files or shared slices of the log's tail. Their
-//! lengths are enough to write everything else, so they never pass through the encoder.
+//! Records are ranges of segment files or slices of the tail cache. The encoder needs only their lengths.
 
 use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
@@ -11,7 +10,7 @@ use super::{
     sink::{HotMessage, Sink},
 };
 
-/// The answer to a Fetch request.
+/// A Fetch response, with placeholders for its records.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FetchResponse {
     /// How long the client is throttled.
@@ -20,24 +19,24 @@ pub struct FetchResponse {
     pub error_code: ErrorCode,
     /// The fetch session, or 0; written from version 7.
     pub session_id: i32,
-    /// What was read, by topic.
+    /// The results by topic.
     pub topics: Few<FetchTopicResponse>,
     /// Where the leaders named in `current_leader` are; written from version 16.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
-/// The part of a Fetch answer for one topic.
+/// The part of a Fetch response for one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FetchTopicResponse {
     /// The topic's name, written up to version 12.
     pub topic: KafkaString,
     /// The topic's id, written from version 13.
     pub topic_id: KafkaUuid,
-    /// What was read, by partition.
+    /// The results by partition.
     pub partitions: Few<FetchPartitionResponse>,
 }
 
-/// The part of a Fetch answer for one partition.
+/// The part of a Fetch response for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchPartitionResponse {
     /// The partition.
@@ -52,7 +51,7 @@ pub struct FetchPartitionResponse {
     pub log_start_offset: i64,
     /// Where the follower's log diverges; written from version 12.
     pub diverging_epoch: EpochEndOffset,
-    /// The leader to go to; written from version 12.
+    /// The leader hint; written from version 12.
     pub current_leader: LeaderIdAndEpoch,
     /// The snapshot to fetch instead; written from version 12.
     pub snapshot_id: SnapshotId,
@@ -64,12 +63,12 @@ pub struct FetchPartitionResponse {
     pub records: Option<FetchRecords>,
 }
 
-/// The place of one partition's records in a Fetch answer.
+/// A placeholder for one partition's records in a Fetch response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchRecords {
     /// The caller's own number for these records, handed back in [`FramePart::Records`].
     pub slot: u32,
-    /// Their bytes.
+    /// The size of the records in bytes.
     pub len: usize,
 }
 
@@ -119,7 +118,7 @@ impl Default for SnapshotId {
 }
 
 impl Default for FetchPartitionResponse {
-    /// An answer without records: empty ones, as Kafka sends.
+    /// Records are empty rather than null, as in Kafka.
     fn default() -> Self {
         Self {
             partition_index: 0,
@@ -137,29 +136,29 @@ impl Default for FetchPartitionResponse {
     }
 }
 
-/// An encoded Fetch answer: what to send, in order.
+/// An encoded Fetch response, as parts to send in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchFrame {
-    /// Head bytes and records by turns; the first part starts with the length prefix.
+    /// Encoded fields alternating with records; the first part starts with the length prefix.
     pub parts: Vec<FramePart>,
     /// The bytes of all parts together.
     pub len: usize,
 }
 
-/// A piece of an encoded Fetch answer.
+/// A part of an encoded Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FramePart {
-    /// Bytes of the answer itself; all share one buffer.
+    /// Encoded response fields; all such parts share one buffer.
     Head(Bytes),
-    /// Here the caller's records go, exactly as many bytes as it said.
+    /// A gap that the caller fills with exactly the declared number of record bytes.
     Records(FetchRecords),
 }
 
-/// Writes a Fetch answer around its records.
+/// Encodes a Fetch response, leaving gaps for its records.
 ///
 /// # Errors
 ///
-/// Returns an [`EncodeError`] for an unknown version or an answer of more than 2 GiB.
+/// Returns an [`EncodeError`] for an unknown version or a response above 2 GiB.
 pub fn encode_fetch_response(
     version: i16,
     correlation_id: i32,
@@ -171,7 +170,7 @@ pub fn encode_fetch_response(
     let mut parts = Vec::with_capacity(head.gaps.len() * 2 + 1);
     let mut from = 0;
     for (at, records) in head.gaps {
-        // Consecutive gaps cannot be: a partition's own bytes stand before its records.
+        // Gaps are never adjacent: a partition's fields precede its records.
         parts.push(FramePart::Head(buffer.slice(from..at)));
         parts.push(FramePart::Records(records));
         len += records.len;

@@ -7,14 +7,14 @@ use super::ApiKey;
 /// Bytes of the length prefix.
 pub const FRAME_PREFIX_BYTES: usize = 4;
 
-/// How far a connection has come; trust, and with it the largest frame, grows with it.
+/// The stage of a connection, which determines its frame size limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameStage {
     /// On a listener with authentication, before it has succeeded.
     Unauthenticated,
     /// On a listener without authentication, before the first request was understood.
     First,
-    /// After that.
+    /// After authentication, or without it after the first valid request.
     Established,
 }
 
@@ -66,7 +66,7 @@ impl FrameLimits {
     }
 }
 
-/// A length prefix that no frame can follow; the connection is closed.
+/// An invalid length prefix; the connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// The length is negative.

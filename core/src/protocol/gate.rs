@@ -1,7 +1,7 @@
-//! Fields that a version lacks, set to what means "not there".
+//! Down-converts responses by resetting the fields that an older version lacks.
 //!
-//! The wire crate refuses to write a message with such a field set, where Kafka marks it as not
-//! ignorable. A handler fills its answer for the newest version; this makes it fit the one asked.
+//! Handlers fill responses for the newest version, but the wire crate rejects a non-ignorable field that is set in a version
+//! without it.
 
 use kacrab_protocol::KafkaUuid;
 
@@ -14,7 +14,7 @@ use super::messages::{
     offset_fetch_response::{OffsetFetchResponsePartition, OffsetFetchResponseTopic},
 };
 
-/// Kafka's "authorized operations were not asked for".
+/// Kafka's value for authorized operations that were not requested.
 const OPERATIONS_UNKNOWN: i32 = i32::MIN;
 /// Kafka's endpoint type of brokers.
 const ENDPOINT_BROKERS: i8 = 1;

@@ -1,6 +1,6 @@
-//! The header of a request, read by hand.
+//! Decodes request headers.
 //!
-//! The wire crate refuses a client id that is not UTF-8; Kafka reads it, so it is kept as bytes.
+//! The wire crate rejects a client id that is not UTF-8. Kafka accepts it, so this decoder keeps it as bytes.
 
 use std::fmt;
 
@@ -21,13 +21,13 @@ pub struct RequestHeader {
     pub api: ApiKey,
     /// Its version, one that is served.
     pub version: i16,
-    /// The number that the answer carries.
+    /// The id that the response echoes.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client's `client.id`.
     pub client_id: ClientId,
 }
 
-/// A client's name for itself; null counts as empty, as in Kafka. Not always UTF-8.
+/// A `client.id`; null counts as empty, as in Kafka. Not always UTF-8.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientId(Bytes);
 

@@ -1,4 +1,4 @@
-//! The Kafka wire protocol as this crate speaks it: a thin layer over the wire crate.
+//! The Kafka wire protocol: a thin layer over the generated messages of `kacrab_protocol` (the "wire crate").
 //!
 //! Everything outside this module sees only what is exported here, so the wire crate can be
 //! replaced. What the layer adds to generated message structs:
@@ -12,7 +12,7 @@
 //!   [`ProduceResponse`] is written with one allocation; [`FetchResponse`] is written as a head with
 //!   gaps ([`FetchFrame`]), into which the driver sends log bytes without copying them;
 //! - response fields gated by version ([`encode_response`]), so that a field a version lacks cannot
-//!   fail an answer;
+//!   fail a response;
 //! - the client's side ([`encode_request`], [`decode_response`]) for client machines and peers.
 //!
 //! Message structs are in [`messages`], errors as values in [`ErrorCode`].

@@ -1,4 +1,4 @@
-//! Produce requests, versions 3 to 13.
+//! Decodes Produce requests, versions 3 to 13.
 
 use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
@@ -13,11 +13,11 @@ use super::{
 pub struct ProduceRequest {
     /// The transactional id of a transactional producer.
     pub transactional_id: Option<KafkaString>,
-    /// The acknowledgements asked for: 0, 1 or -1.
+    /// The required acknowledgements: 0, 1 or -1.
     pub acks: i16,
     /// How long to wait for them.
     pub timeout_ms: i32,
-    /// What to append, by topic.
+    /// The records by topic.
     pub topics: Few<ProduceTopic>,
 }
 
@@ -28,7 +28,7 @@ pub struct ProduceTopic {
     pub name: KafkaString,
     /// The topic's id, from version 13; zero before.
     pub topic_id: KafkaUuid,
-    /// What to append, by partition.
+    /// The records by partition.
     pub partitions: Few<ProducePartition>,
 }
 

@@ -1,4 +1,4 @@
-//! Produce responses, versions 3 to 13.
+//! Encodes Produce responses, versions 3 to 13.
 
 use kacrab_protocol::{KafkaString, KafkaUuid};
 
@@ -7,10 +7,10 @@ use super::{
     sink::{HotMessage, Sink},
 };
 
-/// The answer to a Produce request with acks other than 0.
+/// The response to a Produce request with acks other than 0.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceResponse {
-    /// What became of it, by topic.
+    /// The results by topic.
     pub topics: Few<ProduceTopicResponse>,
     /// How long the client is throttled.
     pub throttle_time_ms: i32,
@@ -18,18 +18,18 @@ pub struct ProduceResponse {
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
-/// The part of a Produce answer for one topic.
+/// The part of a Produce response for one topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ProduceTopicResponse {
     /// The topic's name, written up to version 12.
     pub name: KafkaString,
     /// The topic's id, written from version 13.
     pub topic_id: KafkaUuid,
-    /// What became of it, by partition.
+    /// The results by partition.
     pub partitions: Few<ProducePartitionResponse>,
 }
 
-/// The part of a Produce answer for one partition.
+/// The part of a Produce response for one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ProducePartitionResponse {
     /// The partition.
@@ -44,9 +44,9 @@ pub struct ProducePartitionResponse {
     pub log_start_offset: i64,
     /// The records at fault; written from version 8.
     pub record_errors: Vec<RecordError>,
-    /// Says more about the error; written from version 8.
+    /// The error's details; written from version 8.
     pub error_message: Option<KafkaString>,
-    /// The leader to go to; written from version 10.
+    /// The leader hint; written from version 10.
     pub current_leader: LeaderIdAndEpoch,
 }
 
@@ -55,7 +55,7 @@ pub struct ProducePartitionResponse {
 pub struct RecordError {
     /// Its index in the batch.
     pub batch_index: i32,
-    /// What is wrong with it.
+    /// Why the record was rejected.
     pub message: Option<KafkaString>,
 }
 

@@ -1,9 +1,8 @@
-//! Questions about requests whose answer depends on their version.
+//! Version-dependent predicates on Metadata and ApiVersions requests.
 
 use super::messages::{ApiVersionsRequestData, MetadataRequestData};
 
-/// Says whether a Metadata request asks for all topics: null does, and in version 0, which has no
-/// null, an empty list.
+/// Returns whether a Metadata request is for all topics: a null list, or an empty one in version 0, which has no null.
 #[must_use]
 pub fn asks_for_all_topics(version: i16, request: &MetadataRequestData) -> bool {
     match &request.topics {
@@ -12,8 +11,7 @@ pub fn asks_for_all_topics(version: i16, request: &MetadataRequestData) -> bool 
     }
 }
 
-/// Says whether an ApiVersions request names its client acceptably; Kafka answers others with
-/// INVALID_REQUEST (KIP-511).
+/// Returns whether an ApiVersions request has valid client software fields. Kafka returns INVALID_REQUEST otherwise (KIP-511).
 #[must_use]
 pub fn names_client_software(version: i16, request: &ApiVersionsRequestData) -> bool {
     version < 3

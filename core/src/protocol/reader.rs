@@ -5,7 +5,6 @@ use kacrab_protocol::{KafkaString, KafkaUuid};
 
 use super::{DecodeLimits, Fault, Few};
 
-/// A fault and the field it was found in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FieldFault {
     pub(super) field: &'static str,
@@ -20,14 +19,13 @@ impl FieldFault {
 
 pub(super) type Read<T> = Result<T, FieldFault>;
 
-/// Reads fields off a frame; slices of it are handed out without copying.
+/// Reads fields from a frame without copying.
 ///
-/// Every array and every section of tagged fields is charged to a budget before it is read, so what
-/// a message can make the process allocate is bounded whatever its bytes claim.
+/// Arrays and tagged fields are charged to a memory budget before they are read, so declared lengths cannot force unbounded
+/// allocation.
 #[derive(Clone, Debug)]
 pub(super) struct Reader<'a> {
     frame: &'a Bytes,
-    /// What is left to read.
     rest: &'a [u8],
     flexible: bool,
     elements_max: u64,
@@ -36,14 +34,14 @@ pub(super) struct Reader<'a> {
     is_irregular: bool,
 }
 
-/// What one tagged field costs in the wire crate's structs: it is kept twice while it is decoded.
+/// The memory cost of a tagged field in the wire crate, which holds it twice while decoding.
 const TAG_COST_BYTES: u64 = 80;
 /// A four-byte partition index becomes a whole struct in the response. This limits a request to about a million elements.
 const ELEMENT_COST_BYTES_MIN: usize = 64;
 
-/// Elements for which room is made before the first of them is read, as Kafka 4.4 does.
+/// The most elements preallocated for an array, as in Kafka 4.4.
 const PREALLOCATED_ELEMENTS: usize = 1000;
-/// The longest string of Kafka, also where the length field could say more.
+/// Kafka's string length limit, even where the length field allows more.
 const STRING_BYTES_MAX: u32 = 0x7fff;
 
 impl<'a> Reader<'a> {
@@ -60,7 +58,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The position of the next byte.
     pub(super) const fn position(&self) -> usize {
         self.frame.len() - self.rest.len()
     }
@@ -75,7 +72,6 @@ impl<'a> Reader<'a> {
         self.is_irregular
     }
 
-    /// Bytes left.
     pub(super) const fn remaining(&self) -> usize {
         self.rest.len()
     }
@@ -140,7 +136,6 @@ impl<'a> Reader<'a> {
         Ok(KafkaUuid::from_parts(msb, lsb))
     }
 
-    /// Steps over `count` bytes.
     pub(super) fn skip(&mut self, field: &'static str, count: usize) -> Read<()> {
         self.take(field, count).map(|_| ())
     }
@@ -190,7 +185,6 @@ impl<'a> Reader<'a> {
         self.take(field, length as usize).map(Some)
     }
 
-    /// Reads a nullable string.
     pub(super) fn nullable_string(&mut self, field: &'static str) -> Read<Option<KafkaString>> {
         let Some(text) = self.text(field)? else {
             return Ok(None);
@@ -213,7 +207,6 @@ impl<'a> Reader<'a> {
         Ok(text.into())
     }
 
-    /// Reads a string that is not null.
     pub(super) fn string(&mut self, field: &'static str) -> Read<KafkaString> {
         self.nullable_string(field)?
             .ok_or_else(|| FieldFault::new(field, Fault::Null))
@@ -275,13 +268,11 @@ impl<'a> Reader<'a> {
         Ok(Some(count))
     }
 
-    /// Reads the count of an array that is not null.
     pub(super) fn count(&mut self, field: &'static str, element_bytes: usize) -> Read<u32> {
         self.nullable_count(field, element_bytes)?
             .ok_or_else(|| FieldFault::new(field, Fault::Null))
     }
 
-    /// Reads an array that is not null.
     pub(super) fn array<T>(
         &mut self,
         field: &'static str,
@@ -308,9 +299,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads the section of tagged fields that ends a struct of a flexible version.
-    ///
-    /// `known` reads the content of the tags it knows and says so; others are stepped over.
+    /// Reads the tagged fields at the end of a struct. `known` consumes a tag and returns true, or returns false to skip it.
     pub(super) fn tags(&mut self, mut known: impl FnMut(&mut Self, u32) -> Read<bool>) -> Read<()> {
         const FIELD: &str = "tagged fields";
         if !self.flexible {
@@ -345,7 +334,6 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Steps over tagged fields none of which is known.
     pub(super) fn skip_tags(&mut self) -> Read<()> {
         self.tags(|_, _| Ok(false))
     }

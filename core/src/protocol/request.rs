@@ -9,7 +9,7 @@ use super::{
     table::from_table,
 };
 
-/// What is accepted of a request on some listener.
+/// The decoding limits of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct DecodeLimits {
     /// The listener, which decides which APIs are served.
@@ -18,8 +18,8 @@ pub struct DecodeLimits {
     pub elements_max: u64,
     /// The most tagged fields of one struct (Kafka 4.4: 10,000).
     pub tags_max: u64,
-    /// The most bytes that the decoded message may take beside the frame, which its strings and
-    /// records share; arrays that grow while they are read may hold up to twice that.
+    /// The memory limit of the decoded message, excluding the frame that its strings and records share. Growing arrays may reach
+    /// twice this.
     pub memory_max: u64,
 }
 
@@ -92,12 +92,11 @@ from_table!(requests => bodies);
 
 /// Decodes one frame, without its length prefix.
 ///
-/// Strings and records are slices of `frame`. What is allocated beside it is bounded by
-/// [`DecodeLimits::memory_max`], whatever the frame claims.
+/// Strings and records are slices of `frame`. Other allocations are bounded by [`DecodeLimits::memory_max`].
 ///
 /// # Errors
 ///
-/// Returns a [`DecodeError`] that knows what the connection has to do.
+/// Returns a [`DecodeError`], which determines whether to respond or close the connection.
 pub fn decode_request(frame: &Bytes, limits: &DecodeLimits) -> Result<Request, DecodeError> {
     let (header, at) = RequestHeader::read(frame, limits)?;
     let RequestHeader {

@@ -9,8 +9,7 @@ use super::{
 
 macro_rules! bodies {
     ($($name:ident($data:ident $(, $gate:ident)?);)*) => {
-        /// The body of a response; Fetch answers are written by
-        /// [`encode_fetch_response`](super::encode_fetch_response).
+        /// The body of any response but Fetch, which uses [`encode_fetch_response`](super::encode_fetch_response).
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
         pub enum ResponseBody {
@@ -79,7 +78,7 @@ macro_rules! bodies {
 
 from_table!(responses => bodies);
 
-/// What stands around a body of the wire crate.
+/// The framing for a body that the wire crate encodes.
 struct Around {
     api: ApiKey,
     version: i16,
@@ -133,8 +132,8 @@ impl Around {
     }
 }
 
-/// Writes the answer to an ApiVersions request of a version that is not served: in version 0, with
-/// UNSUPPORTED_VERSION and the served versions of ApiVersions itself (KIP-511).
+/// Encodes the version 0 response to an unsupported ApiVersions version: UNSUPPORTED_VERSION and the served versions of
+/// ApiVersions itself (KIP-511).
 #[must_use]
 pub fn unsupported_api_versions_response(correlation_id: i32) -> Bytes {
     let api = ApiKey::ApiVersions;

@@ -1,7 +1,7 @@
-//! Walks a message by its schema, without allocating, before the wire crate decodes it.
+//! Validates a message against its schema, without allocating, before the wire crate decodes it.
 //!
-//! The wire crate reads null as empty, counts on nothing being too large, and names no field. This
-//! walk refuses what Kafka refuses, bounds memory, and says which field is wrong.
+//! The wire crate reads null as empty, has no size limits and names no field in errors. This pass rejects the same messages as
+//! Kafka, bounds memory and names the invalid field.
 
 use bytes::Bytes;
 
@@ -10,7 +10,6 @@ use super::{
     reader::{FieldFault, Read, Reader},
 };
 
-/// The shape of one message.
 #[derive(Debug)]
 pub(crate) struct Schema {
     pub(super) fields: &'static [Field],
@@ -32,7 +31,7 @@ pub struct Field {
     pub(super) from: i16,
     pub(super) until: i16,
     pub(super) nullable_from: i16,
-    /// The tag of a field that stands at the struct's end, and only where it has anything to say.
+    /// The tag number, if this is a tagged field.
     pub tag: Option<u32>,
 }
 
@@ -109,12 +108,12 @@ impl Field {
         self
     }
 
-    /// Says whether `version` has the field.
+    /// Returns whether `version` has the field.
     pub const fn is_in(&self, version: i16) -> bool {
         self.from <= version && version <= self.until
     }
 
-    /// Says whether `version` allows null.
+    /// Returns whether `version` allows null.
     pub const fn is_nullable_in(&self, version: i16) -> bool {
         version >= self.nullable_from
     }

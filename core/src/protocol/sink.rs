@@ -1,4 +1,4 @@
-//! Where a message is written to: once into a counter for its length, then into one buffer.
+//! Two-pass encoding: one pass computes a message's length, the next writes it into one buffer.
 
 use bytes::Bytes;
 use kacrab_protocol::{KafkaString, KafkaUuid};
@@ -7,7 +7,7 @@ use super::{ApiKey, EncodeError, FRAME_PREFIX_BYTES, FetchRecords};
 
 /// Takes the bytes of a message, and gaps for records that are sent from elsewhere.
 pub(super) trait Sink {
-    /// Says whether strings and arrays are compact and structs end in tagged fields.
+    /// Returns whether strings and arrays are compact and structs end in tagged fields.
     fn flexible(&self) -> bool;
     fn bytes(&mut self, bytes: &[u8]);
     fn gap(&mut self, records: FetchRecords);
@@ -105,7 +105,7 @@ pub(super) trait Sink {
     }
 }
 
-/// Counts what would be written.
+/// Computes the encoded size.
 #[derive(Debug)]
 pub(super) struct Counter {
     flexible: bool,
@@ -113,7 +113,6 @@ pub(super) struct Counter {
     pub(super) head: usize,
     /// Bytes in gaps.
     pub(super) records: usize,
-    /// The number of gaps.
     pub(super) gaps: usize,
 }
 
@@ -159,7 +158,7 @@ impl Sink for Counter {
 pub(super) struct Head {
     flexible: bool,
     pub(super) buffer: Vec<u8>,
-    /// Position in the buffer and what comes there.
+    /// Each gap's buffer position and records.
     pub(super) gaps: Vec<(usize, FetchRecords)>,
 }
 

@@ -220,7 +220,7 @@ table! {
     DeleteGroups = 42 [0..=2, flexible from 2, Broker]
         delete_groups_request::DeleteGroupsRequestData => delete_groups_response::DeleteGroupsResponseData,
         schema groups::DELETE_GROUPS;
-    /// Elects preferred leaders, or any.
+    /// Triggers preferred or unclean leader elections.
     ElectLeaders = 43 [0..=2, flexible from 2, Both]
         elect_leaders_request::ElectLeadersRequestData => elect_leaders_response::ElectLeadersResponseData,
         schema cluster::ELECT_LEADERS, gate elect_leaders;
@@ -263,16 +263,16 @@ table! {
         alter_user_scram_credentials_request::AlterUserScramCredentialsRequestData =>
         alter_user_scram_credentials_response::AlterUserScramCredentialsResponseData,
         schema security::ALTER_USER_SCRAM_CREDENTIALS;
-    /// Asks a replica of the quorum for its vote.
+    /// Requests a vote in a quorum election.
     Vote = 52 [0..=2, flexible from 0, Controller]
         vote_request::VoteRequestData => vote_response::VoteResponseData,
         schema quorum::VOTE;
-    /// Tells a replica of the quorum who leads.
+    /// Announces a new quorum leader.
     BeginQuorumEpoch = 53 [0..=1, flexible from 1, Controller]
         begin_quorum_epoch_request::BeginQuorumEpochRequestData =>
         begin_quorum_epoch_response::BeginQuorumEpochResponseData,
         schema quorum::BEGIN_QUORUM_EPOCH;
-    /// Tells a replica of the quorum that its leader leads no more.
+    /// Announces that the quorum leader resigns.
     EndQuorumEpoch = 54 [0..=1, flexible from 1, Controller]
         end_quorum_epoch_request::EndQuorumEpochRequestData => end_quorum_epoch_response::EndQuorumEpochResponseData,
         schema quorum::END_QUORUM_EPOCH;
@@ -280,7 +280,7 @@ table! {
     DescribeQuorum = 55 [0..=2, flexible from 0, Both]
         describe_quorum_request::DescribeQuorumRequestData => describe_quorum_response::DescribeQuorumResponseData,
         schema quorum::DESCRIBE_QUORUM, gate describe_quorum;
-    /// Changes the in-sync set of a partition: from its leader to the controller.
+    /// Changes a partition's ISR; sent by its leader to the controller.
     AlterPartition = 56 [2..=3, flexible from 0, Controller]
         alter_partition_request::AlterPartitionRequestData => alter_partition_response::AlterPartitionResponseData,
         schema cluster::ALTER_PARTITION;
@@ -310,7 +310,7 @@ table! {
         broker_registration_request::BrokerRegistrationRequestData =>
         broker_registration_response::BrokerRegistrationResponseData,
         schema cluster::BROKER_REGISTRATION;
-    /// Tells the controller that a broker lives, and what it wants.
+    /// Renews a broker's session and requests state changes.
     BrokerHeartbeat = 63 [0..=2, flexible from 0, Controller]
         broker_heartbeat_request::BrokerHeartbeatRequestData => broker_heartbeat_response::BrokerHeartbeatResponseData,
         schema cluster::BROKER_HEARTBEAT;

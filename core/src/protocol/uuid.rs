@@ -1,4 +1,4 @@
-//! Between the wire crate's identifiers and this crate's own.
+//! Converts between the wire crate's UUIDs and this crate's.
 
 use kacrab_protocol::KafkaUuid;
 

@@ -1,3 +1,5 @@
+//! The async admin client: topic management and offset lookups.
+
 use std::{collections::BTreeMap, fmt::Display, sync::Arc, time::Duration};
 
 use seedlog_core::{

@@ -1,3 +1,5 @@
+//! The entry point, which creates producers, consumers and admin clients from shared settings.
+
 use std::{fmt::Display, sync::Arc, time::Duration};
 
 use seedlog_core::client::{Address, ClientConfig};
@@ -16,7 +18,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// Makes a client on a runtime. Applications get theirs from `seedlog::client::connect` or from the test kit.
+    /// Creates a client on a runtime. Applications get theirs from `seedlog::client::connect` or from the test kit.
     #[must_use]
     pub fn new(runtime: Arc<dyn Runtime>, bootstrap: Vec<Address>) -> Self {
         let settings = if bootstrap.is_empty() {
@@ -43,17 +45,17 @@ impl Client {
         client
     }
 
-    /// Makes a producer. It is idempotent unless the settings rule that out.
+    /// Creates a producer. It is idempotent unless the settings rule that out.
     pub fn producer(&self) -> Result<Producer> {
         Producer::new(&self.runtime, self.settings()?)
     }
 
-    /// Makes a consumer that joins `group` and subscribes to `topics`.
+    /// Creates a consumer that joins `group` and subscribes to `topics`.
     pub fn consumer(&self, group: &str, topics: &[&str]) -> Result<Consumer> {
         Consumer::subscribe(&self.runtime, self.settings()?, group, topics)
     }
 
-    /// Makes a consumer of these partitions that joins no group. With `group` it starts at that group's offsets and can commit to it;
+    /// Creates a consumer of these partitions that joins no group. With `group` it starts at that group's offsets and can commit to it;
     /// a partition without an offset starts as `auto.offset.reset` says.
     pub async fn assign(
         &self,
@@ -63,12 +65,12 @@ impl Client {
         Consumer::assign(&self.runtime, self.settings()?, group, partitions).await
     }
 
-    /// Makes a transactional producer. When this returns, earlier producers with this id are fenced and their transaction has ended.
+    /// Creates a transactional producer. When this returns, earlier producers with this id are fenced and their transaction has ended.
     pub async fn transactional_producer(&self, id: &str) -> Result<TransactionalProducer> {
         TransactionalProducer::new(&self.runtime, self.settings()?, id).await
     }
 
-    /// Makes an admin client.
+    /// Creates an admin client.
     pub fn admin(&self) -> Result<Admin> {
         Ok(Admin::new(&self.runtime, self.settings()?))
     }

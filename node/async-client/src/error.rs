@@ -1,3 +1,5 @@
+//! The errors of the async client.
+
 use seedlog_core::{
     client::{
         AdminError, ApiError, ConsumeFault, Failure, RequestError, SendError, TransactionError,

@@ -1,3 +1,5 @@
+//! The async producer: sends records and awaits their acknowledgements.
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use seedlog_core::{
@@ -54,7 +56,7 @@ impl Producer {
         })
     }
 
-    /// Writes a record and waits for the acknowledgement that `acks` asks for. A cancelled call may still write it.
+    /// Writes a record and waits for the acknowledgement that `acks` requires. A cancelled call may still write it.
     pub async fn send(&self, record: Record) -> Result<Delivery> {
         self.delivery(self.enqueue(record).await?).await
     }

@@ -21,12 +21,12 @@ use crate::{Error, Result};
 pub struct Record(pub(crate) ProduceRecord);
 
 impl Record {
-    /// Makes a record without a key.
+    /// Creates a record without a key.
     pub fn new(topic: &str, value: impl Into<Bytes>) -> Self {
         Self(ProduceRecord::new(TopicName::new(topic), value.into(), 0))
     }
 
-    /// Makes a record without a value, which deletes its key from a compacted topic.
+    /// Creates a record without a value, which deletes its key from a compacted topic.
     pub fn tombstone(topic: &str, key: impl Into<Bytes>) -> Self {
         let mut record = Self::new(topic, "").key(key);
         record.0.value = None;

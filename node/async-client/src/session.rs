@@ -23,7 +23,7 @@ use crate::{
 /// Receives the result of one call. A cancelled call drops its reference, so nothing accumulates.
 pub(crate) type Slot<T> = Arc<OnceLock<T>>;
 
-/// A machine, and what its events have left for the application.
+/// A client machine and its pending results for the application.
 pub(crate) trait State: Send + 'static {
     type Machine: ClientMachine;
 

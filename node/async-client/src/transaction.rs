@@ -1,3 +1,5 @@
+//! The async transactional producer.
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use seedlog_core::client::{self, SendError, TransactionError, TransactionEvent};

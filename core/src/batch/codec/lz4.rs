@@ -26,7 +26,7 @@ const BLOCK_DESCRIPTOR: u8 = 0x40;
 const BLOCK_SIZE: usize = 64 * 1024;
 /// How far back a block may refer into the ones before it, when they are linked.
 const WINDOW: usize = 64 * 1024;
-/// The top bit of a block's length: it is stored as it is.
+/// The top bit of a block's length: the block is uncompressed.
 const STORED: u32 = 0x8000_0000;
 const END_MARK: u32 = 0;
 
@@ -161,7 +161,7 @@ impl FrameHeader {
         Framing::ending_at(input_len - rest.len(), input_len)
     }
 
-    /// Unpacks one block into `scratch` and gives its size.
+    /// Decompresses one block into `scratch` and returns its size.
     fn unpack(
         &self,
         data: &[u8],

@@ -1,7 +1,6 @@
-//! The four codecs of record batches, with a bound on what they may unpack.
+//! The four compression codecs of record batches, with a limit on decompressed size.
 //!
-//! Everything works on memory: the standard library's `Read` appears only where a codec crate asks
-//! for it, and always over a slice.
+//! There is no I/O: `Read` appears only where a codec crate requires it, and always over a slice.
 
 mod gzip;
 mod lz4;
@@ -17,22 +16,22 @@ use super::{
     pace::{SLICE, finish, pause},
 };
 
-/// Why records could not be packed or unpacked.
+/// Why compression or decompression failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The bytes are not what the codec writes.
+    /// The input is not a valid stream of this codec.
     #[error("{} data is corrupt", codec.name())]
     Corrupt {
         /// The codec.
         codec: CompressionType,
     },
-    /// Unpacking would give more bytes than allowed: a decompression bomb, or a limit set too low.
+    /// The output would exceed the limit: a decompression bomb, or a limit set too low.
     #[error("decompressed records exceed the limit of {limit} bytes")]
     OutputLimit {
         /// The limit.
         limit: usize,
     },
-    /// The codec refused to pack the bytes.
+    /// The encoder failed.
     #[error("{} cannot compress these records", codec.name())]
     Compress {
         /// The codec.
@@ -40,29 +39,28 @@ pub enum CodecError {
     },
 }
 
-/// A codec to pack with, and how hard it should try.
+/// A codec and its compression level.
 ///
-/// Levels are Kafka's `compression.gzip.level`, `compression.lz4.level` and
-/// `compression.zstd.level`. They change the size of the result, never its format.
+/// Levels change the size of the output, never its format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
-    /// Leave the records as they are.
+    /// No compression.
     None,
     /// gzip, level 1 to 9 or -1 for the codec's default.
     Gzip {
-        /// The level.
+        /// Kafka's `compression.gzip.level`.
         level: i32,
     },
     /// Snappy in xerial blocks.
     Snappy,
     /// LZ4 frame. Levels 1 to 17 are accepted for Kafka's sake; the encoder has one speed.
     Lz4 {
-        /// The level.
+        /// Kafka's `compression.lz4.level`.
         level: i32,
     },
     /// Zstandard, level -131072 to 22.
     Zstd {
-        /// The level.
+        /// Kafka's `compression.zstd.level`.
         level: i32,
     },
 }
@@ -92,7 +90,7 @@ impl Compression {
         }
     }
 
-    /// Gives the codec without its level.
+    /// Returns the codec without its level.
     pub const fn codec(self) -> CompressionType {
         match self {
             Self::None => CompressionType::None,
@@ -104,7 +102,7 @@ impl Compression {
     }
 }
 
-/// Packs `input`.
+/// Compresses `input`.
 pub fn compress(with: Compression, input: &[u8]) -> Result<Vec<u8>, CodecError> {
     finish(compress_in_slices(with, input))
 }
@@ -122,9 +120,9 @@ pub(super) async fn compress_in_slices(
     }
 }
 
-/// Unpacks `input` into at most `limit` bytes.
+/// Decompresses `input` into at most `limit` bytes.
 ///
-/// Memory stays within about twice the limit, whatever the input claims about itself.
+/// Memory stays within about twice the limit, regardless of the size that the input declares.
 pub fn decompress(
     codec: CompressionType,
     input: &[u8],

@@ -55,7 +55,7 @@ pub(super) async fn decompress(
     let mut is_standard = input[MAGIC.len()..].starts_with(&VERSIONS);
     let mut pace = Pace::default();
     while !rest.is_empty() {
-        // Streams may be glued together: where a length should stand, another header may.
+        // Streams may be concatenated, so another header may appear instead of a block length.
         if let Some(next) = strip_framing(rest) {
             is_standard = false;
             rest = next;

@@ -1,3 +1,5 @@
+//! Round trips, output limits and framing of each compression codec.
+
 use super::{CodecError, Compression, compress, decompress};
 use crate::batch::header::CompressionType;
 
@@ -8,7 +10,7 @@ const CODECS: [CompressionType; 4] = [
     CompressionType::Zstd,
 ];
 
-/// Bytes of which some repeat and some do not, over several blocks of every codec.
+/// Partly compressible bytes that span several blocks of every codec.
 fn sample(len: usize) -> Vec<u8> {
     let mut state = 1u32;
     (0..len)
@@ -48,11 +50,11 @@ fn cut_streams_are_refused() {
     for codec in CODECS {
         let packed = compress(Compression::of(codec), &plain).unwrap();
         for cut in (1..packed.len()).filter(|cut| {
-            // A xerial stream may end after any whole block, of which the header is none.
+            // A xerial stream that ends right after its 16-byte header is valid.
             codec != CompressionType::Snappy || *cut != 16
         }) {
             let result = decompress(codec, &packed[..cut], 1 << 20);
-            assert!(result.is_err(), "{} cut at {cut}", codec.name());
+            assert!(result.is_err(), "{} truncated at {cut}", codec.name());
         }
     }
 }

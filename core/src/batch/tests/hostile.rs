@@ -1,4 +1,4 @@
-//! Damage and malice: never a panic, never more memory than allowed, and no flip goes unseen.
+//! Corrupt and malicious batches: no panics, bounded memory, and every bit flip is detected.
 
 use bytes::Bytes;
 use rand::{RngExt, SeedableRng};
@@ -12,7 +12,7 @@ use crate::batch::{
     validate_produce,
 };
 
-/// Everything a reader may do with bytes it cannot trust.
+/// Runs every read path on untrusted bytes.
 fn exercise(bytes: &Bytes) {
     let deep = ProduceRules {
         deep_check: true,

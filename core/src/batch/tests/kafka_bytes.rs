@@ -1,4 +1,4 @@
-//! Kafka's own bytes are read, and the same bytes are written.
+//! Batches decode from and encode to the exact bytes that Kafka produces.
 
 use std::collections::BTreeMap;
 

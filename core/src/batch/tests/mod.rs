@@ -1,4 +1,4 @@
-//! Tests of record batches: against Kafka's own bytes, against each other, against damage.
+//! Fixtures for the record batch tests.
 
 mod framing;
 mod hostile;
@@ -24,7 +24,6 @@ pub(super) const CODECS: [CompressionType; 5] = [
 /// Broker time of the fixtures.
 pub(super) const NOW_MS: i64 = 1_700_000_009_999;
 
-/// A record that owns its bytes, to compare with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Owned {
     pub(super) offset: i64,
@@ -34,7 +33,6 @@ pub(super) struct Owned {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Reads all records of a batch.
 pub(super) fn records_of(batch: &[u8]) -> Vec<Owned> {
     Records::open(batch, 1 << 24)
         .expect("records open")
@@ -109,13 +107,13 @@ pub(super) fn plain_batch(base_offset: i64, count: i32) -> Bytes {
     builder.build().expect("batch builds")
 }
 
-/// Computes the checksum of changed bytes anew, as an attacker would.
+/// Recomputes the CRC after a modification.
 pub(super) fn sign(batch: &mut [u8]) {
     let crc = super::scan::checksum(batch);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Gives a copy with some bytes overwritten and a valid checksum.
+/// Returns a copy with some bytes overwritten and a valid checksum.
 pub(super) fn forged(batch: &[u8], at: usize, bytes: &[u8]) -> Bytes {
     let mut copy = batch.to_vec();
     copy[at..at + bytes.len()].copy_from_slice(bytes);

@@ -1,4 +1,4 @@
-//! What is built is read back, over all codecs and random records.
+//! Round trips of random records through every codec.
 
 use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -137,7 +137,7 @@ fn topic_codec_is_applied_unless_the_batch_has_it() {
             let batch = validate_produce(Some(&produced), &rules, NOW_MS, &mut 0).unwrap();
             assert_eq!(batch.header().attributes().codec(), Some(to));
             if from == to {
-                assert_eq!(batch.to_bytes(), produced, "kept as it was sent");
+                assert_eq!(batch.to_bytes(), produced, "stored as sent");
             }
         }
     }

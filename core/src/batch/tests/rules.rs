@@ -1,4 +1,4 @@
-//! Each rule of the produce path, with the code that Kafka answers.
+//! Each validation of the produce path returns Kafka's error code.
 
 use bytes::Bytes;
 
@@ -20,7 +20,7 @@ fn check(bytes: &[u8], rules: &ProduceRules) -> Result<Batch, BatchError> {
 
 fn code(bytes: &[u8], rules: &ProduceRules) -> i16 {
     check(bytes, rules)
-        .expect_err("batch is refused")
+        .expect_err("batch is rejected")
         .kafka_code()
 }
 

@@ -1,4 +1,4 @@
-//! Walking batches tells a clean end from a torn tail and from damage; look-ups inside a batch.
+//! Scans distinguish a clean end, a torn tail and corruption; timestamp lookups within a batch.
 
 use super::{fixture_builder, forged, plain_batch};
 use crate::batch::{

@@ -1,4 +1,4 @@
-//! From answers to what a caller is told.
+//! Turns admin responses into call results and retries.
 
 use std::collections::BTreeSet;
 
@@ -26,10 +26,10 @@ use crate::{
     },
 };
 
-/// What one answer says, unit by unit; the error is what a retry is decided by.
+/// The per-unit results of one response; the error code decides whether to retry.
 pub(super) type Told = Vec<(Unit, ErrorCode, Write)>;
 
-/// Writes what an answer says about a unit where the caller will find it.
+/// Stores one unit's result in the call's result.
 pub(super) type Write = Box<dyn FnOnce(&mut AdminAnswer)>;
 
 impl Admin {
@@ -76,7 +76,7 @@ impl Admin {
             return;
         };
         let mut again: BTreeSet<Unit> = asked.units;
-        // Another broker that was asked the same may have been faster.
+        // A hedged request to another broker may have completed first.
         again.retain(|unit| open.in_flight.contains(unit) || open.left.contains(unit));
         let mut error = None;
         for (unit, code, write) in told {
@@ -93,7 +93,7 @@ impl Admin {
             write(&mut open.answer);
         }
         if !again.is_empty() {
-            // What an answer leaves out was not answered.
+            // Units missing from the response are still unresolved.
             open.last_error = error.unwrap_or(ErrorCode::UnknownServerError);
             self.again(asked.call, again);
         }
@@ -116,11 +116,11 @@ impl Admin {
     }
 }
 
-/// Says whether an error is no answer but a request to ask elsewhere or later.
+/// Returns whether the error calls for a retry, later or on another broker.
 fn asks_again(api: ApiKey, error: ErrorCode) -> bool {
     match api {
         ApiKey::ListOffsets | ApiKey::DeleteRecords => error.is_retriable(),
-        // A broker that does not hand the question on to the leader leaves it to the caller to find it.
+        // If the broker does not forward to the quorum leader, the client must find the leader.
         ApiKey::DescribeQuorum => error.is_retriable(),
         _ => matches!(
             error,

@@ -1,4 +1,4 @@
-//! From calls to requests.
+//! Builds and sends the requests for admin calls.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,6 @@ use crate::{
 };
 
 impl Admin {
-    /// Sends a request for units of a call.
     pub(super) fn ask(&mut self, now: Instant, id: CallId, peer: Peer, units: BTreeSet<Unit>) {
         let Some(open) = self.calls.get(&id) else {
             return;
@@ -37,7 +36,7 @@ impl Admin {
                 validate_only,
             } => {
                 let request = create_topics(&topics, &to.2, timeout_ms, validate_only);
-                // "The broker's default" cannot be said before version 4.
+                // Broker defaults (-1) require version 4.
                 let defaults = request.topics.iter().any(|topic| {
                     topic.assignments.is_empty()
                         && (topic.num_partitions < 0 || topic.replication_factor < 0)

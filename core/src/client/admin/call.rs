@@ -1,4 +1,4 @@
-//! What an admin client can be asked, and its answers.
+//! The admin client's operations and their results.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub struct CallId(pub u64);
 /// A topic to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
+    /// The topic name.
     pub name: TopicName,
     /// The number of partitions; `None` for the broker's `num.partitions`.
     pub partitions: Option<i32>,
@@ -28,12 +28,12 @@ pub struct NewTopic {
     pub configs: BTreeMap<String, Option<String>>,
 }
 
-/// Whose settings are meant.
+/// The resource that a config belongs to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigResource {
-    /// Those of a topic.
+    /// A topic's config.
     Topic(TopicName),
-    /// Those of one broker.
+    /// One broker's config.
     Broker(NodeId),
     /// The cluster-wide defaults of brokers.
     BrokerDefaults,
@@ -42,9 +42,9 @@ pub enum ConfigResource {
 /// How a setting is changed (KIP-339).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// To this value.
+    /// Sets the value.
     Set(String),
-    /// Back to the default.
+    /// Reverts to the default.
     Delete,
     /// These elements are added to the list.
     Append(String),
@@ -52,69 +52,69 @@ pub enum ConfigChange {
     Subtract(String),
 }
 
-/// A question or an order.
+/// An admin operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminCall {
     /// Creates topics.
     CreateTopics {
-        /// Which.
+        /// The topics to create.
         topics: Vec<NewTopic>,
-        /// Only checks whether it could.
+        /// Validates the request without applying it.
         validate_only: bool,
     },
     /// Deletes topics.
     DeleteTopics {
-        /// Which.
+        /// The topics to delete.
         topics: Vec<TopicName>,
     },
-    /// Describes topics, all of them without names.
+    /// Describes topics.
     DescribeTopics {
-        /// Which.
+        /// The topics to describe; `None` for all.
         topics: Option<Vec<TopicName>>,
     },
     /// Adds partitions to topics.
     CreatePartitions {
-        /// How many partitions each shall have then.
+        /// The new partition count of each topic.
         totals: BTreeMap<TopicName, i32>,
-        /// Only checks whether it could.
+        /// Validates the request without applying it.
         validate_only: bool,
     },
     /// Reads settings.
     DescribeConfigs {
-        /// Whose.
+        /// The resources to describe.
         resources: Vec<ConfigResource>,
     },
-    /// Changes single settings.
+    /// Alters configs incrementally.
     AlterConfigs {
-        /// Whose, which and how.
+        /// The config names and changes, by resource.
         changes: BTreeMap<ConfigResource, Vec<(String, ConfigChange)>>,
-        /// Only checks whether it could.
+        /// Validates the request without applying it.
         validate_only: bool,
     },
-    /// Names the brokers.
+    /// Lists the live brokers.
     DescribeCluster,
-    /// Names the registered brokers with their racks, those that are down too.
+    /// Lists the registered brokers with their racks, including those that are down.
     DescribeBrokers,
-    /// Asks how the controller quorum is.
+    /// Describes the controller quorum.
     DescribeQuorum,
     /// Deletes the records before these offsets.
     DeleteRecords {
-        /// The new first offsets; -1 for the high watermark.
+        /// The new log start offsets; -1 for the high watermark.
         before: BTreeMap<TopicPartition, Offset>,
     },
     /// Looks up offsets.
     ListOffsets {
-        /// Which.
+        /// The offset to look up in each partition.
         specs: BTreeMap<TopicPartition, OffsetSpec>,
     },
 }
 
-/// An error that a broker gave, with its words.
+/// An error returned by a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
-    /// The code.
+    /// The Kafka error code.
     pub code: ErrorCode,
-    /// What the broker adds.
+    /// The broker's error message.
     pub message: Option<String>,
 }
 
@@ -141,10 +141,10 @@ impl std::fmt::Display for ApiError {
 
 impl std::error::Error for ApiError {}
 
-/// A topic that was created; -1 and zero where an old broker does not tell.
+/// A created topic. Fields that an old broker omits are -1 or zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id.
+    /// The topic id.
     pub id: Uuid,
     /// Its number of partitions.
     pub partitions: i32,
@@ -152,10 +152,10 @@ pub struct CreatedTopic {
     pub replication_factor: i16,
 }
 
-/// One setting as it is in force.
+/// One config with its effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its name.
+    /// The config name.
     pub name: String,
     /// Its value; `None` if it is secret or not set.
     pub value: Option<String>,
@@ -172,42 +172,42 @@ impl ConfigEntry {
     pub const TOPIC: i8 = 1;
 }
 
-/// What came of a call.
+/// The result of an admin call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminAnswer {
-    /// To `CreateTopics`.
+    /// The result of `CreateTopics`.
     Created(BTreeMap<TopicName, Result<CreatedTopic, ApiError>>),
-    /// To `DeleteTopics`.
+    /// The result of `DeleteTopics`.
     Deleted(BTreeMap<TopicName, Result<(), ApiError>>),
-    /// To `DescribeTopics` and `DescribeCluster`; topics carry their own errors.
+    /// The result of `DescribeTopics` or `DescribeCluster`; topics carry their own errors.
     Cluster(Cluster),
-    /// To `DescribeBrokers`; nothing is known before the answer.
+    /// The result of `DescribeBrokers`; `None` until the response arrives.
     Brokers(Option<Result<BrokersStatus, ApiError>>),
-    /// To `DescribeQuorum`; nothing is known before the answer.
+    /// The result of `DescribeQuorum`; `None` until the response arrives.
     Quorum(Option<Result<QuorumStatus, ApiError>>),
-    /// To `CreatePartitions`.
+    /// The result of `CreatePartitions`.
     Grown(BTreeMap<TopicName, Result<(), ApiError>>),
-    /// To `DescribeConfigs`.
+    /// The result of `DescribeConfigs`.
     Configs(BTreeMap<ConfigResource, Result<Vec<ConfigEntry>, ApiError>>),
-    /// To `AlterConfigs`.
+    /// The result of `AlterConfigs`.
     Altered(BTreeMap<ConfigResource, Result<(), ApiError>>),
-    /// To `DeleteRecords`: the first offsets of the partitions now.
+    /// The result of `DeleteRecords`: the new log start offsets.
     RecordsDeleted(BTreeMap<TopicPartition, Result<Offset, ErrorCode>>),
-    /// To `ListOffsets`.
+    /// The result of `ListOffsets`.
     Offsets(BTreeMap<TopicPartition, ListedOffset>),
 }
 
-/// Why a call has no answer.
+/// Why a call failed without a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
     /// `default.api.timeout.ms` passed; with the last error of a broker, if there was one.
     #[error("timed out (last error: {0})")]
     TimedOut(ErrorCode),
-    /// `default.api.timeout.ms` passed while a broker that had taken the request kept silent. An
-    /// order may still be carried out: brokers hold it back until there is a controller.
+    /// `default.api.timeout.ms` passed with a request in flight. A mutation may still be applied: brokers hold it until there is a
+    /// controller.
     #[error("the request was sent, but timed out without a response")]
     Unanswered,
-    /// The broker does not know the API, or not in a version that can say it.
+    /// The broker supports no version of the API that can express the call.
     #[error("the broker does not support {0}")]
     Unsupported(crate::protocol::ApiKey),
     /// A name is too long for the wire.
@@ -215,14 +215,14 @@ pub enum AdminError {
     Unencodable,
 }
 
-/// The end of a call.
+/// The completion of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdminEvent {
-    /// Which call.
+    /// The completed call.
     pub id: CallId,
-    /// What came of it.
+    /// The call's result.
     pub result: Result<AdminAnswer, AdminError>,
-    /// How often requests of it were sent again after they may have been carried out: then "exists
-    /// already" or "does not exist" may be the call's own doing.
+    /// The number of retries of requests that may already have been applied. If nonzero, "already exists" or "does not exist" may
+    /// stem from an earlier attempt.
     pub repeats: u32,
 }

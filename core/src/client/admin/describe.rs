@@ -1,4 +1,4 @@
-//! The cluster as its operators see it: who leads the quorum, which brokers are there.
+//! DescribeQuorum and DescribeCluster: quorum status and registered brokers.
 
 use super::{AdminAnswer, ApiError, Unit, answer::Told};
 use crate::{
@@ -15,60 +15,59 @@ use crate::{
     time::Timestamp,
 };
 
-/// The topic whose only partition is the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// The controller quorum, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumStatus {
-    /// Who leads it.
+    /// The quorum leader.
     pub leader: NodeId,
-    /// Since which epoch.
+    /// The leader's epoch.
     pub leader_epoch: Epoch,
     /// One past the last offset of the metadata log that is committed.
     pub high_watermark: Offset,
-    /// Who votes.
+    /// The voters' replication state.
     pub voters: Vec<QuorumReplica>,
-    /// Who else follows the log.
+    /// The observers' replication state.
     pub observers: Vec<QuorumReplica>,
 }
 
-/// How far a replica of the metadata log is.
+/// The replication state of one replica of the metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
-    /// The node.
+    /// The node id.
     pub id: NodeId,
-    /// Its directory; zero where the answer does not tell.
+    /// The directory id; zero if the response omits it.
     pub directory: Uuid,
-    /// One past the last offset that it holds; -1 if the leader has not heard of it.
+    /// The log end offset; -1 if the leader does not know it.
     pub log_end: Offset,
-    /// When it asked the leader last.
+    /// When it last fetched from the leader.
     pub last_fetch: Option<Timestamp>,
-    /// When it last had all that the leader had.
+    /// When it was last caught up with the leader.
     pub last_caught_up: Option<Timestamp>,
 }
 
 /// A registered broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerStatus {
-    /// The broker.
+    /// The broker id.
     pub id: NodeId,
-    /// Where clients find it.
+    /// The advertised address.
     pub address: Address,
-    /// Its rack.
+    /// Its `broker.rack`, if set.
     pub rack: Option<String>,
-    /// Whether the controller keeps it from leading, for it is not heard of or not ready.
+    /// Whether the controller has fenced it: it missed heartbeats or is not ready.
     pub is_fenced: bool,
 }
 
-/// Who is registered: brokers that are down too, where the answer can tell.
+/// The registered brokers, including fenced ones if the API version supports that.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BrokersStatus {
     /// The cluster's id.
     pub cluster_id: String,
-    /// The brokers, by their number.
+    /// The brokers, by id.
     pub brokers: Vec<BrokerStatus>,
-    /// Whether brokers that are fenced are among them; Kafka tells from 4.0 on.
+    /// Whether the list includes fenced brokers (Kafka 4.0 and later).
     pub lists_fenced: bool,
 }
 

@@ -1,12 +1,9 @@
-//! The admin client: topics, settings, offsets, the cluster.
+//! The admin client: topics, configs, offsets and the cluster.
 //!
-//! A call is a set of units (a topic, a partition, a resource), each with a broker that can answer
-//! for it. Units that go to the same broker travel in one request, and each is asked for again on
-//! its own until it is answered or the call's time is over. It decides which errors are worth that:
-//! those that say "ask elsewhere" or "ask later", never those that are an answer.
+//! A call is split into units (a topic, partition or resource), each routed to a broker. Units for the same broker share a
+//! request. Each unit is retried on transient and routing errors until the call times out.
 //!
-//! A question that any broker can answer goes to another one beside the first if that keeps silent;
-//! it changes nothing. An order is never given again while the first one may still be carried out.
+//! A read that any broker can serve is hedged to another broker if the first is slow. A mutation is never hedged.
 
 mod answer;
 mod ask;
@@ -30,7 +27,7 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// What is answered on its own.
+/// The part of a call that is routed and retried independently.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
     Whole,
@@ -39,7 +36,7 @@ enum Unit {
     Resource(ConfigResource),
 }
 
-/// Who can answer.
+/// The broker that can serve a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Route {
     Any,
@@ -47,7 +44,7 @@ enum Route {
     Broker(NodeId),
 }
 
-/// What a request was for.
+/// The context of an in-flight request.
 #[derive(Debug)]
 struct Asked {
     call: CallId,
@@ -55,15 +52,15 @@ struct Asked {
     units: BTreeSet<Unit>,
 }
 
-/// A call that is not over.
+/// A call in progress.
 #[derive(Debug)]
 struct Open {
     call: AdminCall,
     left: BTreeSet<Unit>,
     in_flight: BTreeSet<Unit>,
-    /// Who was asked, until everybody was.
+    /// The brokers tried so far; cleared once all have been.
     asked: BTreeSet<Peer>,
-    /// When another broker is asked beside them.
+    /// When to send a hedged request to another broker.
     beside_at: Instant,
     answer: AdminAnswer,
     deadline: Instant,
@@ -90,7 +87,7 @@ impl Admin {
     /// Kafka's `default.api.timeout.ms`.
     pub const DEFAULT_API_TIMEOUT_MS: u64 = 60_000;
 
-    /// Makes an admin client whose calls are over after `timeout_ms`.
+    /// Creates an admin client whose calls time out after `timeout_ms`.
     #[must_use]
     pub fn new(mut client: ClientConfig, timeout_ms: u64) -> Self {
         client.allow_auto_create_topics = false;
@@ -106,7 +103,7 @@ impl Admin {
         }
     }
 
-    /// Begins a call; its end comes as an event.
+    /// Starts a call; an event reports its completion.
     pub fn call(&mut self, now: Now, call: AdminCall) -> CallId {
         self.now = self.now.max(now.instant);
         self.next_call += 1;
@@ -135,7 +132,7 @@ impl Admin {
         id
     }
 
-    /// Returns what is known of the cluster from calls that needed it.
+    /// Returns the cluster metadata cached by earlier calls.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.network.cluster
@@ -205,7 +202,7 @@ impl Admin {
         }
     }
 
-    /// Asks another broker what those that were asked have not answered in time.
+    /// Sends overdue reads to another broker as well.
     fn ask_beside(&mut self, now: Instant, id: CallId) {
         let Some(open) = self.calls.get(&id) else {
             return;
@@ -234,7 +231,7 @@ impl Admin {
                 if self.network.is_hopeful(now, peer) {
                     return is_ready.then_some(peer);
                 }
-                // Any broker hands an order on to whoever is the controller by now.
+                // Any broker forwards a mutation to the current controller.
                 self.network.refresh.request();
                 self.anyone(now, call)
             }
@@ -249,8 +246,7 @@ impl Admin {
         }
     }
 
-    /// Returns a broker for what any can answer, if possible one that was not asked yet: one that is
-    /// no leader and does not hand questions on is not asked again and again.
+    /// Picks a broker, preferring an untried one, so that retries do not stick to a non-leader that does not forward.
     fn anyone(&mut self, now: Instant, call: CallId) -> Option<Peer> {
         let open = self.calls.get_mut(&call)?;
         let peer = self.network.any_peer(now, &open.asked)?;
@@ -260,7 +256,7 @@ impl Admin {
         Some(peer)
     }
 
-    /// Puts units back, to be asked for after a while.
+    /// Requeues units for a retry after a backoff.
     fn again(&mut self, id: CallId, units: impl IntoIterator<Item = Unit>) {
         let Some(open) = self.calls.get_mut(&id) else {
             return;
@@ -398,11 +394,11 @@ fn empty_answer(call: &AdminCall) -> AdminAnswer {
     }
 }
 
-/// Names who can answer. What any broker can is always a question, never an order.
+/// Only reads are routed to an arbitrary broker.
 fn route(call: &AdminCall, unit: &Unit, cluster: &Cluster) -> Option<Route> {
     match (call, unit) {
         (_, Unit::Partition(partition)) => cluster.leader(partition).map(Route::Broker),
-        // What a broker has set for itself only it knows.
+        // Only the broker itself knows its own config.
         (_, Unit::Resource(ConfigResource::Broker(id))) => Some(Route::Broker(*id)),
         (AdminCall::AlterConfigs { .. }, _) | (_, Unit::Topic(_)) => Some(Route::Controller),
         (_, Unit::Resource(_) | Unit::Whole) => Some(Route::Any),

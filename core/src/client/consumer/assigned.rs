@@ -1,35 +1,33 @@
-//! One partition of an assignment.
+//! The consumer's fetch state for one assigned partition.
 
 use super::StartAt;
 use crate::{ids::Offset, time::Instant};
 
-/// How far reading of a partition has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Position {
     /// The offset must be looked up.
     Unknown(StartAt),
     /// The next offset to read.
     At(Offset),
-    /// A fault ended it.
+    /// Stopped by a fatal error.
     Stopped,
 }
 
-/// A partition that is read.
 #[derive(Debug)]
 pub(super) struct Assigned {
     pub(super) position: Position,
-    /// Tells answers to questions asked before the last change of position from others.
+    /// Identifies stale responses to requests sent before the last position change.
     pub(super) generation: u64,
-    /// A question about it is in flight.
+    /// A request for this partition is in flight.
     pub(super) asked: bool,
-    /// Records of it wait to be handed out.
+    /// Fetched records await delivery.
     pub(super) buffered: bool,
     pub(super) paused: bool,
     pub(super) not_before: Instant,
     pub(super) failures: u32,
-    /// Counts up with every answer that had records: whoever had some last is asked for last.
+    /// Orders fetches for fairness: the partition that returned records most recently goes last.
     pub(super) served: u64,
-    /// The end that was reported already.
+    /// The end offset last reported to the application.
     pub(super) end_told: Option<Offset>,
 }
 
@@ -48,7 +46,7 @@ impl Assigned {
         }
     }
 
-    /// Says whether a question may be asked about it now.
+    /// Returns whether a request for this partition may be sent now.
     pub(super) fn is_idle(&self, now: Instant) -> bool {
         !self.asked && !self.buffered && !self.paused && self.not_before <= now
     }

@@ -1,32 +1,32 @@
 //! Settings of a consumer, with Kafka's names and defaults.
 
-/// What to do when the log does not hold the position any more (`auto.offset.reset`).
+/// The policy for an out-of-range position (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// Go on at the first offset.
+    /// Reset to the log start offset.
     Earliest,
-    /// Go on at the end.
+    /// Reset to the latest offset.
     Latest,
-    /// Stop and say so.
+    /// Stop and report an error.
     None,
 }
 
 /// Settings of a consumer.
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {
-    /// The bytes an answer is held back for (`fetch.min.bytes`).
+    /// The bytes that the broker waits for before responding (`fetch.min.bytes`).
     pub fetch_min_bytes: u32,
-    /// How long it is held back at most (`fetch.max.wait.ms`).
+    /// How long the broker waits at most (`fetch.max.wait.ms`).
     pub fetch_max_wait_ms: u32,
-    /// The size of an answer (`fetch.max.bytes`); one batch may be larger.
+    /// The response size limit (`fetch.max.bytes`); one batch may exceed it.
     pub fetch_max_bytes: u32,
-    /// The share of one partition in it (`max.partition.fetch.bytes`); one batch may be larger.
+    /// The per-partition limit (`max.partition.fetch.bytes`); one batch may exceed it.
     pub max_partition_fetch_bytes: u32,
-    /// What to do at a position outside of the log.
+    /// The policy for an out-of-range position.
     pub offset_reset: OffsetReset,
     /// Whether checksums are checked (`check.crcs`).
     pub check_crcs: bool,
-    /// The most bytes a batch may unpack to; guards against decompression bombs.
+    /// The maximum decompressed size of a batch; guards against decompression bombs.
     pub unpacked_bytes_max: usize,
 }
 

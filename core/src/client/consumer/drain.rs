@@ -1,4 +1,4 @@
-//! From fetched bytes to records, one batch at a time.
+//! Decodes buffered Fetch responses into record events, one batch at a time.
 
 use bytes::Bytes;
 
@@ -13,14 +13,14 @@ use crate::{
     time::Timestamp,
 };
 
-/// Batches of one partition that wait to be handed out.
+/// One partition's fetched batches that await delivery.
 #[derive(Debug)]
 pub(super) struct Fetched {
     pub(super) partition: TopicPartition,
     pub(super) generation: u64,
-    /// What is left of them.
+    /// The batches not yet delivered.
     pub(super) bytes: Bytes,
-    /// Whether there were any.
+    /// Whether the response had any record bytes.
     pub(super) had_bytes: bool,
     pub(super) fetch_offset: Offset,
     pub(super) high_watermark: Offset,
@@ -29,17 +29,17 @@ pub(super) struct Fetched {
     pub(super) aborted: AbortedFilter,
 }
 
-/// What came of one batch.
+/// The result of decoding one batch.
 enum Step {
     Records(ConsumedBatch, usize),
-    /// Nothing of it is for the user.
+    /// The batch has no records for the application.
     Skipped(Offset, usize),
-    /// The answer ends inside of it, as answers of limited size do.
+    /// The size limit of the response truncated the batch.
     Cut,
 }
 
 impl Consumer {
-    /// Makes events of the next batch that waits. Says whether anything came of it.
+    /// Turns the next buffered batch into events. Returns whether it made progress.
     pub(super) fn drain(&mut self) -> bool {
         let Some(mut fetched) = self.fetched.pop_front() else {
             return false;
@@ -79,13 +79,13 @@ impl Consumer {
         }
     }
 
-    /// An answer is used up: the partition may be asked for again.
+    /// Makes the partition fetchable again once its buffered response is consumed.
     fn drained(&mut self, fetched: &Fetched, position: Offset) {
         let Some(assigned) = self.assigned.get_mut(&fetched.partition) else {
             return;
         };
         assigned.buffered = false;
-        // Bytes that lead nowhere would be fetched over and over.
+        // Bytes that do not advance the position would be fetched forever.
         if position == fetched.fetch_offset && fetched.had_bytes {
             let fault = ConsumeFault::Damaged(ScanFaultKind::Incomplete {
                 have: fetched.bytes.len(),
@@ -163,7 +163,7 @@ pub(super) fn decode_records(
     Ok(records)
 }
 
-/// Makes a record of its own: slices of the answer, or one copy if it was unpacked elsewhere.
+/// Returns an owned record: slices of the response, or one copy if the batch was compressed.
 fn owned(whole: &Bytes, record: &Record<'_>) -> ConsumedRecord {
     let field = |bytes: &[u8]| {
         if whole.as_ptr_range().contains(&bytes.as_ptr()) {

@@ -1,4 +1,4 @@
-//! What a consumer tells.
+//! The consumer's events, records and start positions.
 
 use bytes::Bytes;
 
@@ -10,14 +10,14 @@ use crate::{
     time::Timestamp,
 };
 
-/// Where to begin.
+/// The start position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartAt {
     /// At this offset.
     Offset(Offset),
-    /// At the first offset.
+    /// At the log start offset.
     Beginning,
-    /// At the end: with what is written from now on.
+    /// At the latest offset: only new records are read.
     End,
     /// At the first record with this timestamp or a later one; at the end if there is none.
     Timestamp(Timestamp),
@@ -26,19 +26,19 @@ pub enum StartAt {
 /// A record that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    /// Its offset.
+    /// The offset in the partition.
     pub offset: Offset,
-    /// Its timestamp.
+    /// The create time or log append time.
     pub timestamp: Timestamp,
-    /// Its key.
+    /// The key, or null.
     pub key: Option<Bytes>,
-    /// Its value.
+    /// The value, or null.
     pub value: Option<Bytes>,
     /// Its headers in order.
     pub headers: Vec<Header>,
 }
 
-/// The records of one batch, as far as they lie at or behind the position.
+/// The records of one batch at or after the position.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedBatch {
     /// The partition.
@@ -49,18 +49,18 @@ pub struct ConsumedBatch {
     pub leader_epoch: Epoch,
     /// Whose clock the timestamps come from.
     pub timestamp_type: TimestampType,
-    /// The position behind the batch.
+    /// The position after the batch.
     pub next_offset: Offset,
-    /// The high watermark of the answer that carried the batch.
+    /// The high watermark in the Fetch response that carried the batch.
     pub high_watermark: Offset,
 }
 
-/// What a fetch answer says about a partition, records apart.
+/// The per-partition fields of a Fetch response, without the records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchAnswer {
     /// The partition.
     pub partition: TopicPartition,
-    /// The offset that was asked for.
+    /// The requested offset.
     pub fetch_offset: Offset,
     /// The error, or none.
     pub error: ErrorCode,
@@ -74,10 +74,10 @@ pub struct FetchAnswer {
     pub bytes: usize,
 }
 
-/// Why reading of a partition stopped. A new start goes on.
+/// Why the consumer stopped reading a partition. Assigning it again resumes reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumeFault {
-    /// The broker refuses and will not change its mind.
+    /// The broker returned a non-retriable error.
     #[error("the broker returned {0}")]
     Refused(ErrorCode),
     /// The topic was deleted; another one may have its name by now.
@@ -86,10 +86,10 @@ pub enum ConsumeFault {
     /// The log does not hold the position, and `auto.offset.reset` is `none`.
     #[error("the offset is missing or out of range")]
     OutOfRange,
-    /// A batch is damaged.
+    /// A batch is corrupt.
     #[error("corrupt batch: {0}")]
     Damaged(ScanFaultKind),
-    /// The records of a batch cannot be unpacked.
+    /// A batch cannot be decompressed.
     #[error("cannot decompress a batch: {0}")]
     Unreadable(OpenError),
     /// A record cannot be parsed.
@@ -97,43 +97,43 @@ pub enum ConsumeFault {
     Malformed(RecordFault),
 }
 
-/// What a consumer tells.
+/// An event that a consumer emits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConsumerEvent {
-    /// Records.
+    /// The records of one fetched batch.
     Batch(ConsumedBatch),
     /// A partition's position was looked up, at first or after a reset.
     Positioned {
         /// The partition.
         partition: TopicPartition,
-        /// What was looked up.
+        /// The requested start position.
         start: StartAt,
-        /// The position.
+        /// The resolved offset.
         offset: Offset,
     },
-    /// A fetch answer came, with or without records.
+    /// A Fetch response arrived, with or without records.
     Answer(FetchAnswer),
     /// The position lies outside of the log; it is reset, unless `Stopped` follows.
     OutOfRange {
         /// The partition.
         partition: TopicPartition,
-        /// The position.
+        /// The out-of-range offset.
         offset: Offset,
     },
     /// The position has come to the high watermark, or under `read_committed` to the last stable offset.
     EndOfPartition {
         /// The partition.
         partition: TopicPartition,
-        /// The position.
+        /// The end offset reached.
         offset: Offset,
     },
     /// Reading of a partition stopped.
     Stopped {
         /// The partition.
         partition: TopicPartition,
-        /// The position: the batch at fault, or where the broker refused.
+        /// The offset of the bad batch or of the rejected fetch.
         offset: Option<Offset>,
-        /// Why.
+        /// The error that stopped it.
         fault: ConsumeFault,
     },
 }

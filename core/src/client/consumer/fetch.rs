@@ -1,4 +1,4 @@
-//! The fetch loop: what is asked of whom, and what answers mean.
+//! Sends the consumer's Fetch requests and handles their responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +28,7 @@ use crate::{
 /// The last version that names topics; later ones carry ids.
 const LAST_VERSION_BY_NAME: i16 = 12;
 
-/// A question about the records of a partition.
+/// One partition of an in-flight Fetch request.
 #[derive(Debug)]
 pub(super) struct AskedFetch {
     pub(super) partition: TopicPartition,
@@ -39,7 +39,7 @@ pub(super) struct AskedFetch {
 }
 
 impl Consumer {
-    /// Asks leaders that are not busy with a fetch for partitions of which nothing waits.
+    /// Fetches partitions with no buffered records from leaders with no fetch in flight.
     pub(super) fn fetch(&mut self, now: Instant) {
         // A fetch without the buffered partitions may be a long poll on idle ones, and would hold up the busy ones every time.
         let buffered = self.fetched.iter();
@@ -72,7 +72,7 @@ impl Consumer {
             row.push((assigned.served, asked));
         }
         for (leader, mut asked) in by_leader {
-            // A broker fills its answer in the order of the request.
+            // A broker fills its response in request order.
             asked.sort_by_key(|(served, _)| *served);
             let asked = asked.into_iter().map(|(_, asked)| asked).collect();
             self.ask_records(now, leader, asked);
@@ -153,7 +153,7 @@ impl Consumer {
             max_bytes: wire(self.config.fetch_max_bytes),
             isolation_level: self.isolation.code(),
             session_id: 0,
-            // "No session, and none wanted" (KIP-227).
+            // A sessionless fetch (KIP-227).
             session_epoch: -1,
             topics,
             ..Default::default()

@@ -1,4 +1,4 @@
-//! Positions that must be looked up.
+//! Resolves the consumer's start and reset positions with ListOffsets.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
     time::Instant,
 };
 
-/// A question about the offset of a partition.
+/// One partition of an in-flight ListOffsets request.
 #[derive(Debug)]
 pub(super) struct AskedOffset {
     pub(super) partition: TopicPartition,
@@ -22,7 +22,7 @@ pub(super) struct AskedOffset {
 }
 
 impl Consumer {
-    /// Asks leaders for the offsets of partitions whose position is not known.
+    /// Sends ListOffsets for partitions with an unknown position.
     pub(super) fn look_up(&mut self, now: Instant) {
         let mut by_leader: BTreeMap<NodeId, Vec<AskedOffset>> = BTreeMap::new();
         for (partition, assigned) in &self.assigned {
@@ -105,7 +105,7 @@ impl Consumer {
                 continue;
             };
             assigned.failures = 0;
-            // No record is that young: the end is where such a record will be.
+            // No record is at or after the timestamp, so start at the end.
             if answer.offset < 0 && matches!(one.start, StartAt::Timestamp(_)) {
                 assigned.position = Position::Unknown(StartAt::End);
                 continue;

@@ -1,21 +1,16 @@
-//! The consumer: reads assigned partitions from their leaders, batch by batch.
+//! The consumer: fetches assigned partitions from their leaders and tracks their positions.
 //!
-//! It decides where a partition's position is, which partitions are asked for in which request, and
-//! what an answer means for the position:
-//!
-//! | a partition is | meaning | leads on |
+//! | position | meaning | next states |
 //! | --- | --- | --- |
-//! | unknown | its offset is looked up with ListOffsets | at, stopped |
-//! | at an offset | it is fetched from there, one request per broker at a time | at, unknown (reset), stopped |
-//! | stopped | a fault that waiting cannot mend was told | unknown or at, by a new start |
+//! | unknown | being resolved with ListOffsets | at, stopped |
+//! | at an offset | fetching, one request per broker at a time | at, unknown (reset), stopped |
+//! | stopped | a fatal error was reported | unknown or at, when assigned again |
 //!
-//! Batches are unpacked one at a time, when the host takes them: a host that takes none holds back
-//! the consumer, because a partition is not fetched while records of it wait. Records before the
-//! position inside a batch, and control batches, are skipped. So are aborted batches under `read_committed`.
-//! Fetch sessions are not used.
+//! Batches are decompressed one at a time as the host polls. A partition with buffered records is not fetched, which provides
+//! backpressure. Records before the position, control batches and, under `read_committed`, aborted batches are skipped. Fetch
+//! sessions are not used.
 //!
-//! A topic is known by its id: when it is deleted, its partitions are stopped, and one that is
-//! created anew under its name is not read at the old positions.
+//! Topics are tracked by id: a deleted topic's partitions stop, and a recreated topic is not read at the old positions.
 
 mod acquired;
 mod assigned;
@@ -54,21 +49,21 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// What a request was for.
+/// The context of an in-flight request.
 #[derive(Debug)]
 enum Question {
     Fetch(Vec<AskedFetch>),
     Offsets(Vec<AskedOffset>),
 }
 
-/// A consumer of partitions that its user names.
+/// A consumer of manually assigned partitions.
 #[derive(Debug)]
 pub struct Consumer {
     config: ConsumerConfig,
     isolation: IsolationLevel,
     network: Network<Question>,
     assigned: BTreeMap<TopicPartition, Assigned>,
-    /// Topics as they were when they were first found.
+    /// The identity of each topic when it was first seen.
     found: BTreeMap<TopicName, Found>,
     /// Brokers with a fetch in flight.
     fetching: BTreeSet<NodeId>,
@@ -81,7 +76,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Makes a consumer without partitions.
+    /// Creates a consumer without partitions.
     #[must_use]
     pub fn new(client: ClientConfig, config: ConsumerConfig) -> Self {
         Self {
@@ -107,7 +102,7 @@ impl Consumer {
         self
     }
 
-    /// Reads a partition from now on, or goes on elsewhere in it.
+    /// Assigns a partition, or seeks in one that is already assigned.
     pub fn assign(&mut self, partition: TopicPartition, start: StartAt) {
         let position = match start {
             StartAt::Offset(offset) => Position::At(offset),
@@ -124,13 +119,13 @@ impl Consumer {
         self.kicked = true;
     }
 
-    /// Wants to know about a topic before any partition of it is assigned; see [`cluster`](Self::cluster).
+    /// Tracks a topic's metadata before any of its partitions is assigned; see [`cluster`](Self::cluster).
     pub fn want_topic(&mut self, topic: &TopicName) {
         self.network.refresh.want(topic);
         self.kicked = true;
     }
 
-    /// Does not read a partition any more.
+    /// Removes a partition from the assignment.
     pub fn unassign(&mut self, partition: &TopicPartition) {
         self.assigned.remove(partition);
         let topic = &partition.topic;
@@ -141,7 +136,7 @@ impl Consumer {
         }
     }
 
-    /// Stops asking for a partition, or goes on; what was fetched already is still handed out.
+    /// Pauses or resumes fetching a partition. Buffered records are still delivered.
     pub fn set_paused(&mut self, partition: &TopicPartition, paused: bool) {
         if let Some(assigned) = self.assigned.get_mut(partition) {
             assigned.paused = paused;
@@ -158,7 +153,7 @@ impl Consumer {
         }
     }
 
-    /// Returns what is known of the cluster.
+    /// Returns the cached cluster metadata.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.network.cluster
@@ -264,7 +259,7 @@ impl Consumer {
         }
     }
 
-    /// Returns the partition of a question, unless its position was changed since.
+    /// Returns the state of a response's partition, unless its position changed after the request.
     fn answered(&mut self, partition: &TopicPartition, generation: u64) -> Option<&mut Assigned> {
         let assigned = self.assigned.get_mut(partition)?;
         let current = assigned.generation == generation;
@@ -274,7 +269,7 @@ impl Consumer {
         current.then_some(assigned)
     }
 
-    /// Asks again about a partition after a while.
+    /// Schedules a retry after a backoff.
     fn try_later(&mut self, partition: &TopicPartition, generation: u64) {
         let backoff = self.network.retry_backoff();
         let wait = backoff.wait_ms(self.failures(partition), &mut self.network.rng);
@@ -306,7 +301,6 @@ impl Consumer {
         });
     }
 
-    /// Handles an error that a broker gave for a partition.
     fn on_error(
         &mut self,
         partition: &TopicPartition,

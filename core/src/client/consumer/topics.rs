@@ -1,5 +1,4 @@
-//! Topics that are deleted while they are read. One that is created anew has the same name, but its
-//! offsets are those of other records.
+//! Detects topics that are deleted or recreated while being consumed, which invalidates their positions.
 
 use super::{ConsumeFault, Consumer, ConsumerEvent, Position};
 use crate::{
@@ -9,21 +8,20 @@ use crate::{
     time::Instant,
 };
 
-/// How long the cluster must keep saying that a topic is gone: a broker that lags behind says so of
-/// one that it does not know yet.
+/// How long metadata must report a topic as missing. A lagging broker reports new topics as missing too.
 const GONE_MS: u64 = 3_000;
 
-/// A topic as it was found.
+/// The identity of a topic when it was first seen.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Found {
-    /// Its id; zero where the broker is too old to tell.
+    /// Zero if the broker is too old to report topic ids.
     id: Uuid,
-    /// Since when the cluster says that it is not there, or that another one is.
+    /// When metadata first reported the topic as missing or recreated.
     gone_since: Option<Instant>,
 }
 
 impl Found {
-    /// Says whether metadata is that of this topic; `None` if it does not tell.
+    /// Returns whether `known` describes this topic; `None` if it is inconclusive.
     fn is(&self, known: &TopicMetadata) -> Option<bool> {
         match known.error {
             ErrorCode::None if self.id == Uuid::ZERO || known.id == Uuid::ZERO => Some(true),
@@ -35,14 +33,14 @@ impl Found {
 }
 
 impl Consumer {
-    /// Says whether a topic that was found is not there at present, or another one has its name.
+    /// Returns whether a previously seen topic is now missing or recreated.
     #[must_use]
     pub fn is_gone(&self, topic: &TopicName) -> bool {
         let found = self.found.get(topic);
         found.is_some_and(|found| found.gone_since.is_some())
     }
 
-    /// Compares topics with what was found first, and stops reading those that are gone for good.
+    /// Stops reading topics whose deletion is confirmed.
     pub(super) fn watch_topics(&mut self, now: Instant) {
         let mut deleted = Vec::new();
         for (name, known) in &self.network.cluster.topics {
@@ -63,7 +61,7 @@ impl Consumer {
                     if since.plus_millis(GONE_MS) <= now {
                         deleted.push(name.clone());
                     }
-                    // Until it is certain, and until what was fetched before is handed out.
+                    // Keep refreshing until the deletion is confirmed and buffered records are delivered.
                     self.network.refresh.request();
                 }
                 None => {}
@@ -88,7 +86,7 @@ impl Consumer {
                 continue;
             }
             assigned.position = Position::Stopped;
-            // What is still answered says nothing any more.
+            // Invalidate in-flight responses.
             self.next_generation += 1;
             assigned.generation = self.next_generation;
             self.events.push_back(ConsumerEvent::Stopped {
@@ -97,7 +95,7 @@ impl Consumer {
                 fault: ConsumeFault::Deleted,
             });
         }
-        // A new start reads the topic that has the name then.
+        // A later assignment reads whichever topic has the name then.
         if is_drained {
             self.found.remove(topic);
         }

@@ -162,13 +162,13 @@ pub struct BrokerFeatures {
     pub epoch: i64,
 }
 
-/// The end of a call.
+/// The completion of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AdminCompletion {
-    /// The call.
+    /// The completed call.
     pub id: CallId,
-    /// Its result.
+    /// The response or the final error.
     pub result: Result<AdminResponse, RequestError>,
     /// The number of attempts with an unknown outcome. If there were any, the call may have taken effect despite an error.
     pub repeats: u32,

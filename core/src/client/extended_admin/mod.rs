@@ -71,7 +71,7 @@ struct Call {
 }
 
 impl ExtendedAdmin {
-    /// Makes an admin client whose calls time out after `timeout_ms`.
+    /// Creates an admin client whose calls time out after `timeout_ms`.
     #[must_use]
     pub fn new(client: ClientConfig, timeout_ms: u64) -> Self {
         Self {

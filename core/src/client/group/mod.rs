@@ -35,7 +35,7 @@ pub struct GroupConsumer {
 }
 
 impl GroupConsumer {
-    /// Makes a consumer that joins its group as soon as it is driven.
+    /// Creates a consumer that joins its group as soon as it is driven.
     #[must_use]
     pub fn new(client: ClientConfig, config: ConsumerConfig, group: GroupConfig) -> Self {
         let offset_reset = config.offset_reset;

@@ -1,4 +1,4 @@
-//! What answers, and their absence, mean for batches.
+//! Completes, retries or fails batches after a Produce response or a lost request.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl Producer {
                 one.partition.topic.as_str().as_bytes().to_vec()
             };
             let answer = answers.remove(&(key, one.partition.partition));
-            // Without a batch it was given up before the answer came.
+            // The batch may have been abandoned before the response arrived.
             let Some(batch) = self.take_in_flight(&one) else {
                 continue;
             };
@@ -163,7 +163,7 @@ impl Producer {
         self.queues.entry(partition).or_default().put_back(batch);
     }
 
-    /// Reports a batch that is given up.
+    /// Reports a failed batch.
     pub(super) fn finish(&mut self, partition: TopicPartition, batch: Sealed, failure: Failure) {
         let outcome = if batch.is_unwritten() {
             Outcome::Failed(failure)
@@ -182,10 +182,10 @@ fn log_append_time(batch: &Sealed, millis: i64) -> Option<Timestamp> {
     reported.filter(|_| !(may_be_duplicate && timestamps.max() == reported))
 }
 
-/// Says whether a broker answers so only if it did not append the batch.
+/// Returns whether the error proves that the batch was not appended.
 ///
-/// An error that is also given after an append, when replication or storage fails, must not be in
-/// this list: what is reported as failed may never show up in the log.
+/// Errors that can follow an append, such as replication or storage failures, must not be listed: a record reported as failed must
+/// never appear in the log.
 const fn excludes_write(error: ErrorCode) -> bool {
     matches!(
         error,

@@ -2,14 +2,14 @@
 
 use crate::batch::Compression;
 
-/// Whose confirmation a producer waits for.
+/// The acknowledgements that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// `acks=0`: nobody's; nothing is known about any record.
+    /// `acks=0`: none, so every record's outcome is unknown.
     None,
-    /// `acks=1`: the leader's.
+    /// `acks=1`: the leader only.
     Leader,
-    /// `acks=all`: that of all replicas in sync.
+    /// `acks=all`: every replica in the ISR.
     All,
 }
 
@@ -28,25 +28,22 @@ impl Acks {
 /// Settings of a producer.
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
-    /// Whose confirmation to wait for (`acks`).
+    /// The required acknowledgements (`acks`).
     pub acks: Acks,
     /// The size a batch is filled to, before compression (`batch.size`).
     pub batch_size: usize,
     /// How long a batch waits to be filled (`linger.ms`).
     pub linger_ms: u64,
-    /// How batches are packed (`compression.type` and level).
+    /// The codec and level (`compression.type`).
     pub compression: Compression,
-    /// Requests that may wait for an answer per connection
-    /// (`max.in.flight.requests.per.connection`). With 1, records of a partition never overtake
-    /// each other.
+    /// The in-flight limit (`max.in.flight.requests.per.connection`). With 1, a partition's records are never reordered.
     pub max_in_flight: usize,
-    /// Whether a partition's next batch waits until the one before it is confirmed or given up, so
-    /// that no record overtakes another whatever is refused or lost. Connections still carry
-    /// several requests, for different partitions.
+    /// Allows one batch in flight per partition, so that retries cannot reorder records. A connection still carries concurrent
+    /// requests for different partitions.
     pub guarantee_message_order: bool,
     /// Transmissions after the first (`retries`).
     pub retries: u32,
-    /// The time after which a record's fate is reported whatever happens (`delivery.timeout.ms`).
+    /// The deadline for reporting a record's outcome (`delivery.timeout.ms`).
     pub delivery_timeout_ms: u64,
     /// How long a record may wait for its topic to become known (`max.block.ms`).
     pub max_block_ms: u64,
@@ -57,7 +54,7 @@ pub struct ProducerConfig {
 }
 
 impl ProducerConfig {
-    /// Says whether a partition has one batch in flight at most.
+    /// Returns whether a partition has one batch in flight at most.
     pub(super) const fn is_ordered(&self) -> bool {
         self.guarantee_message_order || self.max_in_flight <= 1
     }

@@ -1,4 +1,4 @@
-//! From batches to requests, and what time does to batches.
+//! Groups ready batches into Produce requests, and expires overdue ones.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +23,7 @@ use crate::{
 const LAST_VERSION_BY_NAME: i16 = 12;
 
 impl Producer {
-    /// Sends what is ready to leaders that are ready.
+    /// Sends ready batches to connected leaders.
     pub(super) fn dispatch(&mut self, now: Instant) {
         loop {
             self.restart_sequences();
@@ -46,8 +46,8 @@ impl Producer {
         let due = |(partition, queue): (&TopicPartition, &super::Queue)| {
             let at_once = self.flushing || self.pressed;
             let due = queue.is_due(now, linger) || (at_once && queue.open.is_some());
-            // It could not be sent yet. If it were closed all the same, slow answers would make for
-            // many small batches, each of which waits for another answer.
+            // Keep the batch open while it cannot be sent. Otherwise slow responses would cause many small batches, each costing a
+            // round trip.
             let waits = ordered && queue.has_sealed();
             (due && !waits).then(|| partition.clone())
         };
@@ -58,8 +58,7 @@ impl Producer {
         self.kicked = false;
     }
 
-    /// Lists partitions with a batch to send, by leader. A leader's list starts elsewhere each time,
-    /// so that none is served last whenever a request is full.
+    /// Lists partitions with a ready batch, by leader. Each list rotates, so that full requests starve no partition.
     fn sendable(&mut self, now: Instant) -> BTreeMap<NodeId, Vec<TopicPartition>> {
         let ordered = self.config.is_ordered();
         let mut by_leader: BTreeMap<NodeId, Vec<TopicPartition>> = BTreeMap::new();
@@ -219,7 +218,7 @@ impl Producer {
         }
     }
 
-    /// Reports what is older than its timeout.
+    /// Reports timed-out records and batches.
     pub(super) fn expire(&mut self, now: Instant) {
         let ago = |at: Instant, millis| at.plus_millis(millis) <= now;
         let block = self

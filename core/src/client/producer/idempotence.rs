@@ -81,7 +81,7 @@ pub(super) fn producer_id(
 }
 
 impl Producer {
-    /// Makes an idempotent producer (`enable.idempotence`): delivered records are in their partition once and in order, and records
+    /// Creates an idempotent producer (`enable.idempotence`): delivered records are in their partition once and in order, and records
     /// with an unknown outcome at most once. At most five batches per partition are in flight.
     ///
     /// # Errors

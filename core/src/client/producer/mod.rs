@@ -1,17 +1,13 @@
-//! The producer: batches records by partition, sends them to leaders, says what became of them.
-//!
-//! It decides the partition of a record, when a batch is full or has waited enough, what goes into
-//! one request, which errors are worth another transmission, and what can be known in the end:
+//! The producer: partitions and batches records, sends them to leaders, retries, and reports each outcome.
 //!
 //! | a batch ended with | report |
 //! | --- | --- |
-//! | an answer without error | [`Outcome::Delivered`] |
-//! | an error, and every transmission was refused before the log was touched | [`Outcome::Failed`] |
-//! | an error or a timeout, and some transmission was lost or may have been appended | [`Outcome::Unknown`] |
+//! | a successful response | [`Outcome::Delivered`] |
+//! | an error, and every attempt was rejected before the append | [`Outcome::Failed`] |
+//! | an error or a timeout, and some attempt was lost or may have been appended | [`Outcome::Unknown`] |
 //! | `acks=0` | [`Outcome::Unacknowledged`] |
 //!
-//! A batch that was transmitted several times may be in the log several times, unless the producer is
-//! [idempotent](Producer::idempotent).
+//! Retries may duplicate a batch unless the producer is [idempotent](Producer::idempotent).
 
 mod answer;
 mod config;
@@ -58,7 +54,7 @@ enum Request {
     InitProducerId(Peer),
 }
 
-/// A batch that a request carries.
+/// One batch of an in-flight Produce request.
 #[derive(Debug)]
 struct Asked {
     partition: TopicPartition,
@@ -66,7 +62,7 @@ struct Asked {
     first: u64,
 }
 
-/// A record whose topic is not known yet.
+/// A record that waits for its topic's metadata.
 #[derive(Debug)]
 struct Undecided {
     record: ProduceRecord,
@@ -74,7 +70,7 @@ struct Undecided {
     since: Instant,
 }
 
-/// A producer.
+/// A sans-IO Kafka producer.
 #[derive(Debug)]
 pub struct Producer {
     config: ProducerConfig,
@@ -85,24 +81,24 @@ pub struct Producer {
     undecided: BTreeMap<TopicName, VecDeque<Undecided>>,
     sticky: BTreeMap<TopicName, Sticky>,
     queues: BTreeMap<TopicPartition, Queue>,
-    /// Numbers records when their batch is closed. It outlives the queues, so that a late answer to
-    /// a batch that was given up is never taken for that of a newer one.
+    /// Numbers records when their batch is sealed. It outlives the queues, so that a late response for an abandoned batch never
+    /// matches a newer one.
     next_record: u64,
     reports: VecDeque<DeliveryReport>,
     memory: usize,
     /// Records without a report.
     records: u64,
     flushing: bool,
-    /// The buffer was full: batches do not wait to be filled until some of it is free.
+    /// The buffer filled up: batches skip `linger.ms` until some memory is free.
     pressed: bool,
-    /// Something can be done before the next deadline.
+    /// Work is pending before the next deadline.
     kicked: bool,
     turn: usize,
     now: Instant,
 }
 
 impl Producer {
-    /// Makes a producer that has not sent anything.
+    /// Creates a non-idempotent producer.
     #[must_use]
     pub fn new(client: ClientConfig, config: ProducerConfig) -> Self {
         Self {
@@ -126,11 +122,11 @@ impl Producer {
         }
     }
 
-    /// Takes a record. It is sent no later than the deadline; its report carries its token.
+    /// Queues a record, to be sent no later than the deadline. Its delivery report carries its token.
     ///
     /// # Errors
     ///
-    /// Returns a [`SendError`] if the record cannot be taken; it will not be reported then.
+    /// Returns a [`SendError`] if the record is rejected; no report follows then.
     pub fn send(&mut self, now: Now, record: ProduceRecord) -> Result<(), SendError> {
         let result = self.enqueue(now, record);
         // The deadline omits timers up to `self.now`, so that may advance only if a pump follows.
@@ -169,7 +165,7 @@ impl Producer {
             since: now.instant,
         };
         let topic = undecided.record.topic.clone();
-        // Those that wait are not overtaken: they are decided as soon as the topic is known.
+        // This cannot overtake waiting records: they are partitioned as soon as metadata arrives.
         match self.decide(&undecided.record) {
             Ok(partition) => self.add(partition, &undecided),
             Err(_) => {
@@ -185,14 +181,13 @@ impl Producer {
         Ok(())
     }
 
-    /// Sends everything that was taken so far, and what is taken until then, without waiting for
-    /// batches to be filled.
+    /// Sends all queued records without lingering, including those queued during the flush.
     pub fn flush(&mut self) {
         self.flushing = true;
         self.kicked = true;
     }
 
-    /// Returns the number of records whose report was not handed out yet.
+    /// Returns the number of records whose report has not been polled yet.
     #[must_use]
     pub fn outstanding(&self) -> u64 {
         let told = self.reports.iter().map(|report| report.records.len());
@@ -200,7 +195,7 @@ impl Producer {
         self.records.saturating_add(told)
     }
 
-    /// Returns what is known of the cluster.
+    /// Returns the cached cluster metadata.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.network.cluster
@@ -265,7 +260,7 @@ impl Producer {
         }
     }
 
-    /// Chooses the partition of a record; fails while or because its topic is not known.
+    /// Chooses a record's partition; fails without metadata for its topic.
     fn decide(&mut self, record: &ProduceRecord) -> Result<TopicPartition, ErrorCode> {
         let topic = self.network.cluster.topic(&record.topic);
         let topic = topic.ok_or(ErrorCode::LeaderNotAvailable)?;
@@ -316,7 +311,7 @@ impl Producer {
                     Err(_) => stays.push_back(undecided),
                 }
             }
-            // A partition that is named may be added to the topic yet.
+            // An explicitly requested partition may still be created.
             if !stays.is_empty() {
                 self.network.refresh.request();
                 self.undecided.insert(topic, stays);
@@ -361,7 +356,7 @@ impl Producer {
         }
     }
 
-    /// Reports a record that never came into a batch.
+    /// Fails a record that was never batched.
     fn give_up(&mut self, undecided: &Undecided, failure: Failure) {
         let record = &undecided.record;
         self.release(1, memory_of(record));
@@ -448,15 +443,14 @@ impl ClientMachine for Producer {
     }
 }
 
-/// Returns what a record counts for in `buffer.memory`: while its topic is not known, a small
-/// record takes several times its size.
+/// Returns a record's charge against `buffer.memory`. While it waits for metadata, a small record takes several times its size.
 fn memory_of(record: &ProduceRecord) -> usize {
     let headers = record.headers.len().saturating_mul(size_of::<Header>());
     let fixed = size_of::<Undecided>().saturating_add(headers);
     record.size_max().saturating_add(fixed)
 }
 
-/// Says whether waiting cannot help a topic.
+/// Returns whether a topic's metadata error is non-retriable.
 fn is_final_for_topic(error: ErrorCode) -> bool {
     error.is_error() && !error.is_retriable()
 }

@@ -1,4 +1,4 @@
-//! Which partition a record goes to when it does not say.
+//! The default partitioner: murmur2 for keyed records, sticky for the rest.
 
 use rand::Rng;
 use rand_chacha::ChaCha8Rng;
@@ -32,9 +32,8 @@ pub fn murmur2(data: &[u8]) -> u32 {
     hash ^ hash >> 15
 }
 
-/// Spreads records without a key: one partition for `batch.size` bytes, then another (KIP-794).
-///
-/// Kafka can also prefer partitions of brokers that answer fast; this does not.
+/// Spreads keyless records: one partition for `batch.size` bytes, then another (KIP-794). Kafka's adaptive partitioning is not
+/// implemented.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sticky {
     current: Option<i32>,
@@ -56,7 +55,7 @@ impl Sticky {
             self.bytes = self.bytes.saturating_add(size);
             return Some(partition);
         }
-        // Another one, if there is another.
+        // Switch to a different partition if possible.
         let others: Vec<i32> = open
             .iter()
             .copied()

@@ -39,7 +39,7 @@ pub(super) struct Sealed {
 }
 
 impl Sealed {
-    /// Says whether it is certain that the log does not hold the batch.
+    /// Returns whether the batch is certainly not in the log.
     pub(super) const fn is_unwritten(&self) -> bool {
         self.refusals == self.transmissions
     }
@@ -49,7 +49,7 @@ impl Sealed {
         self.stamp = Some(stamp);
     }
 
-    /// Makes two batches of one that the broker finds too large.
+    /// Splits a batch that the broker rejected as too large into halves.
     pub(super) fn split(
         &self,
         compression: Compression,
@@ -105,7 +105,6 @@ impl Sealed {
     }
 }
 
-/// What became of an attempt to add a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Added {
     /// It is in the open batch.
@@ -116,13 +115,12 @@ pub(super) enum Added {
     Impossible,
 }
 
-/// All batches of one partition.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) open: Option<Open>,
     pub(super) ready: VecDeque<Sealed>,
     pub(super) in_flight: BTreeMap<u64, Sealed>,
-    /// What the broker said last, if it did not take a batch.
+    /// The error and message of the last rejected batch.
     pub(super) refusal: Option<(ErrorCode, Option<Box<str>>)>,
 }
 
@@ -131,12 +129,11 @@ impl Queue {
         self.open.is_none() && self.ready.is_empty() && self.in_flight.is_empty()
     }
 
-    /// Says whether a batch waits to be sent or to be answered.
+    /// Returns whether a batch is ready or in flight.
     pub(super) fn has_sealed(&self) -> bool {
         !(self.ready.is_empty() && self.in_flight.is_empty())
     }
 
-    /// Adds a record to the open batch.
     pub(super) fn add(
         &mut self,
         record: &ProduceRecord,
@@ -181,13 +178,13 @@ impl Queue {
         Added::Yes
     }
 
-    /// Says whether the open batch should be sent.
+    /// Returns whether the open batch should be sent.
     pub(super) fn is_due(&self, now: Instant, linger_ms: u64) -> bool {
         let open = self.open.as_ref();
         open.is_some_and(|open| now >= open.created.plus_millis(linger_ms))
     }
 
-    /// Closes the open batch and packs it. A batch that cannot be packed is handed back.
+    /// Closes and compresses the open batch. Returns the batch if encoding fails.
     pub(super) fn seal(
         &mut self,
         next_record: &mut u64,
@@ -217,7 +214,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Puts a batch back where its records belong.
+    /// Requeues a batch in record order.
     pub(super) fn put_back(&mut self, batch: Sealed) {
         let at = self
             .ready
@@ -225,16 +222,15 @@ impl Queue {
         self.ready.insert(at, batch);
     }
 
-    /// Says whether a batch may be sent; `ordered` allows one in flight.
+    /// Returns whether a batch may be sent; `ordered` allows one in flight.
     pub(super) fn can_send(&self, now: Instant, ordered: bool) -> bool {
         let ready = self.ready.front();
         ready.is_some_and(|batch| batch.not_before <= now)
             && (!ordered || self.in_flight.is_empty())
     }
 
-    /// Takes out what was created before `before`: batches in flight as well. Those that were never
-    /// answered waited behind one that the broker did not take, if there is such a one: they tell
-    /// its error.
+    /// Removes batches created before `before`, including those in flight. A batch that never got a response inherits the error of
+    /// the rejected batch ahead of it, if any.
     pub(super) fn expire(&mut self, before: Instant) -> Vec<Sealed> {
         let mut expired: Vec<Sealed> = Vec::new();
         while let Some(first) = self
@@ -257,7 +253,7 @@ impl Queue {
         expired
     }
 
-    /// Lists the moments after `now` at which something becomes due.
+    /// Returns the next deadline after `now`.
     pub(super) fn wakes(&self, now: Instant, linger_ms: u64, timeout_ms: u64) -> Option<Instant> {
         let open = self.open.iter().flat_map(|open| {
             [

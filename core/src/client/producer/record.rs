@@ -1,4 +1,4 @@
-//! Records on their way in, and what became of them.
+//! The producer's input records and delivery reports.
 
 use bytes::Bytes;
 
@@ -22,22 +22,22 @@ pub struct Header {
 pub struct ProduceRecord {
     /// The topic.
     pub topic: TopicName,
-    /// The partition; without one the key decides, and without a key whoever's turn it is.
+    /// The partition. If unset, the key's hash decides, or without a key the sticky partitioner.
     pub partition: Option<i32>,
     /// The timestamp; without one the time of sending.
     pub timestamp: Option<Timestamp>,
-    /// The key.
+    /// The key, or null.
     pub key: Option<Bytes>,
-    /// The value.
+    /// The value, or null.
     pub value: Option<Bytes>,
     /// The headers in order.
     pub headers: Vec<Header>,
-    /// The caller's own number, which comes back with the report.
+    /// A caller-chosen id, returned in the delivery report.
     pub token: u64,
 }
 
 impl ProduceRecord {
-    /// Makes a record of a value alone.
+    /// Creates a record of a value alone.
     #[must_use]
     pub const fn new(topic: TopicName, value: Bytes, token: u64) -> Self {
         Self {
@@ -67,7 +67,7 @@ const VARINT_MAX: usize = 5;
 /// Size, attributes, timestamp delta, offset delta and number of headers at their longest.
 const RECORD_OVERHEAD_MAX: usize = 5 + 1 + 10 + 5 + 5;
 
-/// Why a record was not taken.
+/// Why the producer rejected a record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SendError {
     /// `buffer.memory` is used up; try again after a report.
@@ -98,19 +98,19 @@ pub enum SendError {
     },
 }
 
-/// What became of the records of a batch; checkers tell the four apart.
+/// The delivery outcome of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Written and confirmed, the first record at this offset and the others behind it.
+    /// Written at consecutive offsets and acknowledged.
     Delivered {
-        /// The offset of the first record; -1 where an old broker did not tell.
+        /// The offset of the first record; -1 if an old broker omitted it.
         base_offset: Offset,
         /// The broker's time, if the topic stamps records with it.
         log_append_time: Option<Timestamp>,
-        /// The log start offset at that moment; -1 where an old broker did not tell.
+        /// The log start offset at that time; -1 if an old broker omitted it.
         log_start_offset: Offset,
     },
-    /// Handed out with `acks=0`: it may be written or not, and nobody will ever tell.
+    /// Sent with `acks=0`: it may or may not have been written.
     Unacknowledged,
     /// Definitely not written.
     Failed(Failure),
@@ -118,10 +118,10 @@ pub enum Outcome {
     Unknown(Failure),
 }
 
-/// Why a batch was given up.
+/// Why a batch failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// The broker's last answer.
+    /// The broker's last error.
     #[error("{0}")]
     Refused(ErrorCode),
     /// `delivery.timeout.ms` passed; with the last error of the batch or of one before it, if there
@@ -134,7 +134,7 @@ pub enum Failure {
     /// The connection was lost and `retries` is used up.
     #[error("the connection was lost")]
     ConnectionLost,
-    /// The records cannot be packed or the request cannot be written.
+    /// The batch or the request cannot be encoded.
     #[error("the records cannot be encoded")]
     Unencodable,
 }
@@ -149,27 +149,26 @@ fn after(error: &ErrorCode) -> String {
 /// One record of a batch that was reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// The caller's number of the record.
+    /// The record's caller-chosen id.
     pub token: u64,
     /// Its timestamp as it was sent.
     pub timestamp: Timestamp,
 }
 
-/// The end of a batch: every record that was taken comes back in exactly one report.
+/// The final report of a batch. Every accepted record appears in exactly one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeliveryReport {
     /// The partition; `None` if it was not even chosen.
     pub partition: Option<TopicPartition>,
     /// The records in order of their offsets.
     pub records: Vec<Sent>,
-    /// What became of them.
+    /// Whether the records were written.
     pub outcome: Outcome,
-    /// How often the batch was transmitted: the log may hold each record as often as that, but for
-    /// transmissions that were refused.
+    /// The number of send attempts. Each one that was not rejected may have appended the batch.
     pub transmissions: u32,
-    /// How many of the transmissions were answered with an error that excludes a write.
+    /// The number of attempts rejected with an error that rules out an append.
     pub refusals: u32,
-    /// What the broker said with the last error that is told, in its own words.
+    /// The broker's message for the last reported error.
     pub message: Option<Box<str>>,
 }
 

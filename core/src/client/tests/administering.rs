@@ -1,4 +1,4 @@
-//! The admin client: who is asked, what is asked again, what is told.
+//! The admin client's routing, retries and results.
 
 use super::{
     broker::{Cast, Mishap, topic_partition},
@@ -45,7 +45,7 @@ fn create(name: &str) -> AdminCall {
 fn created_topic_is_told_with_its_numbers() {
     let mut world = world(Cast::new(&[1], 1));
     let AdminAnswer::Created(topics) = answer(&mut world, create("new")) else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     let created = topics[&TopicName::new("new")].as_ref().unwrap();
     assert_eq!((created.partitions, created.replication_factor), (3, -1));
@@ -60,7 +60,7 @@ fn not_controller_is_asked_elsewhere_and_an_answer_is_told() {
     }
     let mut world = world(cast);
     let AdminAnswer::Created(topics) = answer(&mut world, create("t")) else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     let error = topics[&TopicName::new("t")].as_ref().unwrap_err();
     assert_eq!(error.code, ErrorCode::TopicAlreadyExists);
@@ -85,7 +85,7 @@ fn repeated_order_says_that_it_may_have_been_carried_out_before() {
     let event = world.events.pop().unwrap();
     assert_eq!(event.repeats, 1);
     let Ok(AdminAnswer::Deleted(topics)) = event.result else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     let error = topics[&TopicName::new("t")].as_ref().unwrap_err();
     assert_eq!(error.code, ErrorCode::UnknownTopicOrPartition);
@@ -111,7 +111,7 @@ fn offsets_are_asked_of_each_leader_and_put_together() {
     });
     let specs = specs.collect();
     let AdminAnswer::Offsets(offsets) = answer(&mut world, AdminCall::ListOffsets { specs }) else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     let offsets: Vec<_> = offsets.values().map(|listed| listed.offset).collect();
     assert_eq!(offsets, [0, 10, 20, 30, 40, 100]);
@@ -132,7 +132,7 @@ fn settings_of_a_broker_are_asked_of_that_broker() {
     ];
     let call = AdminCall::DescribeConfigs { resources };
     let AdminAnswer::Configs(configs) = answer(&mut world, call) else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     assert_eq!(configs.len(), 3);
     for id in [1, 2] {
@@ -179,7 +179,7 @@ fn order_that_is_not_answered_is_not_given_twice() {
 fn order_goes_to_another_broker_when_the_controller_cannot_be_reached() {
     let mut cast = Cast::new(&[1, 2], 1);
     cast.silent = vec![1];
-    // Only then is it looked for.
+    // The client looks for the controller only after NOT_CONTROLLER.
     let refusal = Mishap::Refuse(ErrorCode::NotController);
     cast.mishaps.push_back((ApiKey::CreateTopics, refusal));
     let mut world = world(cast);
@@ -194,7 +194,7 @@ fn topics_are_described_with_their_errors_and_never_created() {
     let topics = Some(vec![TopicName::new("t"), TopicName::new("nowhere")]);
     let call = AdminCall::DescribeTopics { topics };
     let AdminAnswer::Cluster(cluster) = answer(&mut world, call) else {
-        panic!("another answer");
+        panic!("unexpected response");
     };
     let known = cluster.topic(&TopicName::new("t")).unwrap();
     assert_eq!((known.error, known.partitions.len()), (ErrorCode::None, 2));

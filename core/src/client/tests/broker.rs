@@ -1,4 +1,4 @@
-//! Brokers as a test writes them: logs, leaders, and what goes wrong next.
+//! A mock cluster for client tests, with logs, leaders and fault injection.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -28,33 +28,31 @@ use crate::{
     },
 };
 
-/// What a broker does after a request.
 pub(super) enum Reaction {
     Answer { after_ms: u64, bytes: Bytes },
     Hangup,
 }
 
-/// What goes wrong with the next request of an API.
+/// The fault to inject into the next request of an API.
 #[derive(Clone, Debug)]
 pub(super) enum Mishap {
-    /// Answers each partition with an error, without doing anything.
+    /// Returns this error for each partition, without applying the request.
     Refuse(ErrorCode),
-    /// Does it, but hangs up instead of answering.
+    /// Applies the request, then disconnects.
     DoAndHangUp,
-    /// Hangs up without doing anything.
+    /// Disconnects without applying the request.
     HangUp,
-    /// Does it, but never answers.
+    /// Applies the request and never responds.
     DoSilently,
-    /// Does it, and answers after so many milliseconds.
+    /// Applies the request and responds after this many milliseconds.
     DoSlowly(u64),
-    /// Answers with these bytes after the correlation id.
+    /// Responds with these bytes after the correlation id.
     Garbage(Bytes),
 }
 
-/// What this broker says with every error of a batch.
+/// The error message of every rejected batch.
 pub(super) const REASON: &str = "The moon is full.";
 
-/// A partition's log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
     pub(super) batches: Vec<Bytes>,
@@ -66,7 +64,6 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Appends a batch as a broker does.
     pub(super) fn append(&mut self, bytes: &Bytes) -> Offset {
         let base = self.end;
         let mut batch = Batch::split(bytes).unwrap();
@@ -129,19 +126,18 @@ impl Log {
                 bytes.extend_from_slice(stored);
             }
         }
-        // An answer of limited size ends where it ends, but the first batch is whole.
+        // The size limit may truncate any batch but the first.
         let whole = crate::batch::batch_size(&bytes).ok().flatten().unwrap_or(0);
         bytes.truncate(max.max(whole));
         bytes.into()
     }
 }
 
-/// All brokers, and the truth about their topics.
 #[derive(Debug, Default)]
 pub(super) struct Cast {
     pub(super) brokers: BTreeMap<NodeId, Address>,
     pub(super) down: Vec<i32>,
-    /// Who takes connections and requests, and does nothing with them.
+    /// Brokers that accept connections and ignore requests.
     pub(super) silent: Vec<i32>,
     pub(super) group: ScriptedGroup,
     /// The epoch of new producer ids.
@@ -150,7 +146,7 @@ pub(super) struct Cast {
     pub(super) fenced: Vec<i32>,
     /// Brokers that always return this metadata.
     pub(super) stale: BTreeMap<NodeId, MetadataResponseData>,
-    /// How often the topics were deleted and created anew.
+    /// How often the topics were recreated.
     pub(super) recreated: u8,
     pub(super) logs: BTreeMap<TopicPartition, Log>,
     pub(super) mishaps: VecDeque<(ApiKey, Mishap)>,
@@ -556,7 +552,7 @@ fn delete_topics(body: &DeleteTopicsRequestData, refusal: ErrorCode) -> DeleteTo
     }
 }
 
-/// Every resource has one setting, which tells who answered.
+/// Every resource has one config, which identifies the responding broker.
 fn describe_configs(
     node: NodeId,
     body: &DescribeConfigsRequestData,

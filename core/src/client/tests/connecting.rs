@@ -1,4 +1,4 @@
-//! What all clients share: connections, versions, metadata.
+//! The shared network layer: connections, version negotiation and metadata.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! The consumer: positions, the fetch loop, what it hands out.
+//! The consumer's positions, fetches and events.
 
 use bytes::Bytes;
 
@@ -110,7 +110,7 @@ fn all_codecs_are_read_from_the_beginning_to_the_end() {
         ConsumerEvent::EndOfPartition { offset, .. } => Some(*offset),
         _ => None,
     });
-    assert_eq!(ends.collect::<Vec<_>>(), [25], "told once");
+    assert_eq!(ends.collect::<Vec<_>>(), [25], "reported once");
     let epochs = world.events.iter().filter_map(|event| match event {
         ConsumerEvent::Batch(batch) => Some((batch.leader_epoch, batch.high_watermark)),
         _ => None,
@@ -373,7 +373,7 @@ fn control_batches_move_the_position_and_are_not_handed_out() {
 fn host_that_takes_nothing_holds_back_the_consumer() {
     let mut world = reading(filled(1), StartAt::Offset(0));
     world.run_for(0);
-    // The first fetch is answered, but nobody takes more than one batch of it.
+    // The first fetch completes, but the application polls only one batch.
     let mut taken = 0;
     while taken == 0 {
         world.run_for(1);

@@ -1,4 +1,4 @@
-//! The producer: batches, retries, and what it says in the end.
+//! The producer's batching, retries and delivery reports.
 
 use bytes::Bytes;
 
@@ -411,7 +411,7 @@ fn late_answer_is_not_taken_for_that_of_a_newer_batch() {
     let mishap = (ApiKey::Produce, Mishap::DoSlowly(5_000));
     world.cast.mishaps.push_back(mishap);
     send(&mut world, record(1));
-    // The answer is on its way when the next batch leaves.
+    // The response is in flight when the next batch is sent.
     world.run_for(5_001);
     assert_eq!(world.events.len(), 2, "given up");
     send(&mut world, record(2));

@@ -1,4 +1,4 @@
-//! A machine, scripted brokers and virtual time.
+//! The test harness: drives one client against the mock cluster in virtual time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,7 @@ use crate::{
     time::{Instant, Now, Timestamp},
 };
 
-/// One way between machine and broker takes this long.
+/// One-way latency between client and broker.
 const LATENCY_MS: u64 = 1;
 
 enum Arrival {
@@ -52,7 +52,6 @@ impl<M: ClientMachine> World<M> {
         }
     }
 
-    /// Runs until nothing is left to happen before the time is over.
     pub(super) fn run_for(&mut self, millis: u64) {
         let end = self.now.plus_millis(millis);
         let mut turns = 0;
@@ -108,7 +107,7 @@ impl<M: ClientMachine> World<M> {
                     assert_eq!(
                         frame.first_chunk().map(|len| u32::from_be_bytes(*len)),
                         u32::try_from(frame.len() - 4).ok(),
-                        "a frame says its length"
+                        "the length prefix matches the frame"
                     );
                     let frame = frame.slice(4..);
                     self.arrive(LATENCY_MS, Arrival::AtBroker(connection, frame));

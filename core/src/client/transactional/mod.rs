@@ -64,7 +64,7 @@ pub struct TransactionalProducer {
 }
 
 impl TransactionalProducer {
-    /// Makes a producer that fences its predecessors as soon as it is driven.
+    /// Creates a producer that fences its predecessors as soon as it is driven.
     ///
     /// # Errors
     ///

@@ -1,3 +1,5 @@
+//! Every inter-node call completes exactly once under random connection faults.
+
 use std::collections::{BTreeMap, VecDeque};
 
 use rand::{Rng, SeedableRng};
@@ -11,13 +13,13 @@ const NODES: i32 = 3;
 #[derive(Default)]
 struct World {
     dialling: Vec<ConnectionId>,
-    /// What each connection has not answered yet.
+    /// The pending requests of each connection.
     open: BTreeMap<ConnectionId, VecDeque<(i32, Bytes)>>,
-    /// What is told of connections that were closed: too late.
+    /// Frames to deliver after their connection has closed.
     late: Vec<(ConnectionId, Bytes)>,
 }
 
-/// What came of each call: its body, which is echoed, and its end.
+/// Each call's node, body (which is echoed) and result.
 type Calls = BTreeMap<u64, (NodeId, Bytes, Option<Result<Bytes, CallError>>)>;
 
 struct Fuzz {
@@ -113,7 +115,7 @@ impl Fuzz {
         let kind = self.below(4);
         let unanswered = self.world.open.get_mut(&connection).unwrap();
         match kind {
-            // Garbage, an answer out of turn, or a frame that nobody asked for.
+            // Garbage, an out-of-order response or an unsolicited frame.
             0 => {
                 let mut garbage = vec![0; 1 + usize::try_from(self.now % 9).unwrap()];
                 self.rng.fill_bytes(&mut garbage);
@@ -178,11 +180,11 @@ impl Fuzz {
             }
         }
         while let Some(Answer { id, node, outcome }) = self.peers.poll_answer() {
-            let (asked, body, end) = self.calls.get_mut(&id.0).expect("an answer to a call");
+            let (asked, body, end) = self.calls.get_mut(&id.0).expect("the result belongs to a call");
             assert_eq!(*asked, node);
-            assert!(end.is_none(), "{id:?} is answered once");
+            assert!(end.is_none(), "{id:?} completes once");
             if let Ok(echo) = &outcome {
-                assert_eq!(echo, body, "the answer to this call and to no other");
+                assert_eq!(echo, body, "the response matches its call");
             }
             *end = Some(outcome);
         }
@@ -226,7 +228,7 @@ fn each_call_is_answered_once_whatever_the_links_do() {
         for _ in 0..600 {
             fuzz.step();
         }
-        // Whatever is left ends by its deadline.
+        // The remaining calls end by their deadlines.
         fuzz.now += 4_000;
         fuzz.peers.on_timeout(at(fuzz.now));
         fuzz.drain();
@@ -240,6 +242,6 @@ fn each_call_is_answered_once_whatever_the_links_do() {
     }
     assert!(
         answered > 4_000 && lost > 4_000,
-        "{answered} answered, {lost} lost"
+        "{answered} succeeded, {lost} lost"
     );
 }

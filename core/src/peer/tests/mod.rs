@@ -1,3 +1,5 @@
+//! Connecting, timeouts, backoff and queue limits of inter-node calls.
+
 mod fuzz;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -82,7 +84,7 @@ fn ends(peers: &mut Peers) -> Vec<(u64, Result<Bytes, CallError>)> {
         .collect()
 }
 
-/// A link that stands.
+/// Establishes a connection.
 fn up(peers: &mut Peers, lane: Lane) -> ConnectionId {
     peers.call(at(0), TWO, lane, CallId(0), call(b"first"));
     let connection = dialled(peers);
@@ -122,7 +124,7 @@ fn call_dials_is_sent_and_is_answered() {
         (0, None)
     );
     peers.call(at(3), TWO, Lane::Quorum, CallId(2), call(b"again"));
-    assert_eq!(sent(&mut peers, connection).len(), 1, "the link is kept");
+    assert_eq!(sent(&mut peers, connection).len(), 1, "the link stays up");
 }
 
 #[test]
@@ -130,7 +132,7 @@ fn lanes_are_connections_of_their_own() {
     let mut peers = peers();
     let connections = Lane::ALL.map(|lane| up(&mut peers, lane));
     assert_ne!(connections[0], connections[1]);
-    // The data's link is busy and full; the quorum does not notice.
+    // A saturated replication lane does not affect the quorum lane.
     for id in 1..50 {
         peers.call(at(0), TWO, Lane::Replication, CallId(id), call(b"fetch"));
     }

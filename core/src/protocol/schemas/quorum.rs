@@ -1,4 +1,4 @@
-//! The schemas of requests between the nodes of a cluster's controller quorum, and of what brokers forward to it.
+//! Request schemas of the KRaft quorum APIs and of forwarding.
 
 use crate::protocol::{
     messages::quorum::{

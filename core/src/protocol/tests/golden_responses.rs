@@ -1,5 +1,4 @@
-//! Answers filled once for the newest version, as Kafka 4.3.1's own message classes write them in
-//! older ones.
+//! Down-converted responses match the bytes of Kafka 4.3.1's message classes.
 
 use super::{hex, unframed};
 use crate::protocol::{

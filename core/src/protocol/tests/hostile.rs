@@ -1,4 +1,4 @@
-//! Frames that mean harm: no panic, no large allocation, a named fault.
+//! Malicious frames cause a specific error, never a panic or a large allocation.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -169,7 +169,7 @@ fn arrays_and_tags_over_kafkas_limits_are_refused_although_all_bytes_are_there()
         "a million empty names are 32 MB"
     );
     let Err(DecodeError::Body { field, fault, .. }) = decode(&frame(1_000_001)) else {
-        panic!("too many elements are refused");
+        panic!("too many elements are rejected");
     };
     assert_eq!(
         (field, fault),

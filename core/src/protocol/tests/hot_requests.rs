@@ -1,4 +1,4 @@
-//! The decoders of Produce and Fetch, held against the wire crate.
+//! Differential tests of the Produce and Fetch decoders against the wire crate.
 
 use bytes::Bytes;
 
@@ -254,7 +254,7 @@ fn damaged_produce_and_fetch_are_never_read_differently() {
                 }
                 (Err(_), None) => refused_by_both += 1,
                 (Err(DecodeError::Body { fault, .. }), Some(_)) => {
-                    // What the wire crate lets pass and Kafka does not.
+                    // Inputs that the wire crate accepts and Kafka rejects.
                     let known = matches!(
                         fault,
                         Fault::Null | Fault::TagVersion(_) | Fault::TagSize(_) | Fault::Length(_)

@@ -1,4 +1,4 @@
-//! The encoders of Produce and Fetch, held against the wire crate.
+//! Differential tests of the Produce and Fetch encoders against the wire crate.
 
 use bytes::{Bytes, BytesMut};
 

@@ -27,7 +27,6 @@ impl Dice {
         Self(ChaCha8Rng::seed_from_u64(seed))
     }
 
-    /// A number below `bound`.
     fn below(&mut self, bound: usize) -> usize {
         self.0.random_range(0..bound)
     }
@@ -109,7 +108,7 @@ fn decode(frame: &Bytes) -> Result<Request, DecodeError> {
     )
 }
 
-/// Returns a listener that serves an API: that of clients, if it does.
+/// Returns a listener that serves the API, preferring the broker listener.
 fn listener_of(api: ApiKey) -> Listener {
     if api.serves_on(Listener::Broker) {
         Listener::Broker
@@ -125,12 +124,12 @@ fn unframed(frame: &Bytes) -> Bytes {
     assert_eq!(
         len,
         frame.len() - FRAME_PREFIX_BYTES,
-        "the prefix tells the length"
+        "the length prefix matches the frame"
     );
     frame.slice(FRAME_PREFIX_BYTES..)
 }
 
-/// Reads bytes written as hex digits, with `#` before what only people read.
+/// Parses hex digits; `#` starts a comment.
 fn hex(text: &str) -> Bytes {
     let digits: Vec<u8> = text
         .lines()

@@ -1,4 +1,4 @@
-//! Answers of the wire crate's messages: gating, headers, the client's reading.
+//! Responses encoded by the wire crate: down-conversion, headers and client-side decoding.
 
 use bytes::Bytes;
 

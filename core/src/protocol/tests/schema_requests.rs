@@ -1,4 +1,4 @@
-//! Random requests by the schema tables, held against the wire crate.
+//! Checks the schema tables against the wire crate with random requests.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -96,7 +96,7 @@ impl Generator<'_> {
         }
     }
 
-    /// Draws the content of a tagged field; none where it says what its absence says, for nobody writes that.
+    /// Generates a tagged field's content; `None` for the default value, which encoders omit.
     fn tagged(&mut self, field: &Field) -> Option<BytesMut> {
         let written = std::mem::take(&mut self.buffer);
         self.field(field);
@@ -216,7 +216,7 @@ fn truncated_request_is_rejected_and_trailing_bytes_are_ignored() {
             for len in 0..frame.len() {
                 assert!(
                     decode(&frame.slice(..len)).is_err(),
-                    "{api} {version} cut to {len}"
+                    "{api} {version} truncated to {len}"
                 );
             }
             let longer: Bytes = [&frame[..], &[0]].concat().into();

@@ -1,3 +1,5 @@
+//! The async consumer: receiving, committing, seeking and rebalance events.
+
 mod assignment;
 mod state;
 
@@ -22,7 +24,7 @@ use crate::{
     settings::Settings,
 };
 
-/// What [`Consumer::poll`] returns. No list is empty.
+/// The result of [`Consumer::poll`]. No list is empty.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum ConsumerEvent {
