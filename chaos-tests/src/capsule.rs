@@ -13,25 +13,25 @@ use seedlog_sim::{
 
 use crate::{drill, seeds, shell, swarm::Family};
 
-/// A run of a swarm whose plan may be another than the one its seed draws.
+/// A swarm run with an editable fault plan, which may differ from the one that its seed generates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Capsule {
-    /// The swarm.
+    /// The swarm that generates the scenario.
     pub family: Family,
-    /// The seed.
+    /// The seed of the scenario and of the simulation.
     pub seed: u64,
-    /// The planted bug.
+    /// The planted bug to enable, if any.
     pub bug: Option<Planted>,
-    /// Length of the safety phase; as drawn if `None`.
+    /// Length of the safety phase; `None` uses the seed's.
     pub lasting_ms: Option<u64>,
-    /// The faults.
+    /// The faults to inject.
     pub plan: Plan,
-    /// What it fails with, as it was last seen.
+    /// The fingerprint of the last observed failure.
     pub fails: Option<String>,
 }
 
 impl Capsule {
-    /// Makes the capsule of a run as its seed draws it.
+    /// Creates the capsule of a seed's unmodified run.
     #[must_use]
     pub fn of(family: Family, seed: u64, bug: Option<Planted>) -> Self {
         let planted = bug.map_or(PlantedSet::NONE, PlantedSet::only);
@@ -89,7 +89,7 @@ impl Capsule {
         scenario
     }
 
-    /// Runs it. If it differs from what its seed draws, the replay command carries the whole capsule.
+    /// Runs the capsule. If it differs from its seed's run, the replay command includes the whole capsule.
     #[must_use]
     pub fn run(&self, watch: &Watch) -> Report {
         let report = self.scenario().run_watched(self.seed, &today(), watch);
@@ -102,11 +102,11 @@ impl Capsule {
         report.replayed_by(format!("printf '%s\\n' {} | {repro}", lines.join(" ")))
     }
 
-    /// Reads a capsule.
+    /// Parses a capsule.
     ///
     /// # Errors
     ///
-    /// Says what is missing or wrong.
+    /// Fails if the seed is missing, or a header or fault is invalid.
     pub fn from_text(text: &str) -> Result<Self, CapsuleError> {
         let mut capsule = Self {
             family: Family::default(),
@@ -179,7 +179,7 @@ impl fmt::Display for Capsule {
     }
 }
 
-/// Names a failure by what does not change when its run is shrunk: the checker and the promise, numbers left out.
+/// Identifies a failure by its checker and violated guarantee, without numbers, so that shrinking does not change it.
 #[must_use]
 pub fn fingerprint(report: &Report) -> Option<String> {
     let finding = report.findings.failed.first()?;
@@ -191,19 +191,19 @@ pub fn fingerprint(report: &Report) -> Option<String> {
     Some(format!("{}, {}", finding.checker, promise.trim()))
 }
 
-/// Returns how far into a run its first finding is.
+/// Returns the simulated time from the start of a run to its first violation.
 #[must_use]
 pub fn failed_after(report: &Report) -> Option<Duration> {
     let finding = report.findings.failed.first()?;
     Some(finding.at - seedlog_sim::time::SimTime::START)
 }
 
-/// A file is no capsule.
+/// An error in parsing a capsule.
 #[derive(Debug)]
 pub enum CapsuleError {
-    /// A line of the plan is no fault.
+    /// A line of the fault plan is invalid.
     Plan(PlanError),
-    /// A heading has a value that is none of its.
+    /// A header has an invalid value.
     Value(String),
     /// There is no seed.
     NoSeed,

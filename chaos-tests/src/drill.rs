@@ -1,4 +1,5 @@
-//! The drill: bugs that real logs had are planted one at a time, and the swarm, not told which, must find each.
+//! The drill, a mutation test of the checkers: known bugs of real systems are planted one at a time, and the swarm must detect
+//! each.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,10 +11,10 @@ use seedlog_sim::{broker::today, report::Report};
 
 use crate::{focused::Profile, seeds, shell, swarm::Family, sweep};
 
-/// A planted bug and what is known of it.
+/// A planted bug, and where it is expected to be detected.
 #[derive(Clone, Copy, Debug)]
 pub struct Drill {
-    /// The bug.
+    /// The bug to enable.
     pub bug: Planted,
     /// The swarm that looks for it.
     pub family: Family,
@@ -24,7 +25,7 @@ pub struct Drill {
 /// The content of `drill-seeds.txt` at build time.
 pub const RECORDED_SEEDS: &str = include_str!("../drill-seeds.txt");
 
-/// All drills. A bug that one broker alone can show is looked for there; the others need several.
+/// All drills. Each uses the single-broker swarm unless its bug needs a cluster.
 pub const DRILLS: &[Drill] = &[
     single(Planted::B33, &["CommitDurable", "lost-write"]),
     single(Planted::B34, &["Exemptions", "RecoveryOracle", "Rejoin"]),
@@ -285,7 +286,7 @@ pub fn run(family: Family, seed: u64, bug: Option<Planted>) -> Report {
     with_seed_commands(report, family, bug)
 }
 
-/// Sets the commands of a run that is exactly as its seed draws it. Without a bug, the swarm test replays it.
+/// Sets the replay and explain commands of a seed's unmodified run. Without a bug, the swarm test replays it.
 pub(crate) fn with_seed_commands(report: Report, family: Family, bug: Option<Planted>) -> Report {
     let seed = format!("{:#x}", report.seed);
     let report = report.explained_by(explain_command(&seed, family, bug));
@@ -317,7 +318,7 @@ impl Drill {
             .find_map(|line| seeds::parse(line.strip_prefix(&key)?))
     }
 
-    /// Returns the checker that found the bug first; of several that failed at the same event, one that is named for it.
+    /// Returns the checker that found the bug first. If several failed at the same event, prefers an expected one.
     #[must_use]
     pub fn first_checker(&self, report: &Report) -> Option<&'static str> {
         let is_named = |checker: &&str| self.checkers.contains(checker);
@@ -326,31 +327,31 @@ impl Drill {
     }
 }
 
-/// What the swarm finds of a bug.
+/// The results of running a swarm with one planted bug.
 #[derive(Clone, Debug)]
 pub struct Survey {
-    /// The drill.
+    /// The bug and its expected checkers.
     pub drill: &'static Drill,
     /// How many seeds were run.
     pub seeds: u64,
     /// The seeds that find the bug, and the checker that found it first in each.
     pub found: BTreeMap<u64, &'static str>,
-    /// The seeds that fail with the bug and without it, and so say nothing of it.
+    /// The seeds that are inconclusive because they also fail without the bug.
     pub mute: BTreeSet<u64>,
 }
 
-/// How long the swarm looks for a bug.
+/// The limits of a search for a bug.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
-    /// How many seeds it may run, the first ones.
+    /// The maximum number of seeds, counted from the first.
     pub seeds: u64,
-    /// After how many seeds that find it it stops.
+    /// The search stops once this many seeds have detected the bug.
     pub enough: usize,
-    /// Threads.
+    /// The number of threads.
     pub jobs: usize,
 }
 
-/// Lets the swarm look for a bug. `fails_anyway` says of a seed whether it fails without the bug too.
+/// Runs the swarm with a planted bug. `fails_anyway` returns whether a seed also fails without the bug.
 #[must_use]
 pub fn survey(
     drill: &'static Drill,
@@ -386,8 +387,7 @@ pub fn survey(
 }
 
 impl Survey {
-    /// Whether the bug was found: by the first seed that finds it, and by most that do, first by a checker that is
-    /// named for it.
+    /// Whether an expected checker failed first, both in the first seed that detects the bug and in most such seeds.
     #[must_use]
     pub fn is_found_as_named(&self) -> bool {
         let named = |checker: &&&str| self.drill.checkers.contains(*checker);

@@ -94,7 +94,7 @@ fn search(
     let (family, id) = (drill.family.name(), drill.bug.id());
     let (mut found, mut runs, mut unexpected) = (None, 0, BTreeSet::new());
     let mut seeds = candidates(drill, recorded).take(arguments.runs);
-    // The first seed usually finds it, so no other runs beside it.
+    // The first seed usually finds the bug, so it runs alone.
     let mut width = 1;
     while found.is_none() {
         let batch: Vec<u64> = seeds.by_ref().take(width).collect();
@@ -133,7 +133,7 @@ fn search(
     Some(seed)
 }
 
-/// Orders seeds by promise: the recorded one, its profile, and then all profiles and the swarm in turns.
+/// Lists the likeliest seeds first: the recorded one, its profile, and then all profiles and the swarm in turns.
 fn candidates(drill: &Drill, recorded: Option<u64>) -> impl Iterator<Item = u64> {
     let similar = recorded
         .and_then(Profile::of)

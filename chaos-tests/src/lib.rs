@@ -1,7 +1,8 @@
-//! Failure scenarios of Seedlog, the drill with planted bugs, and what the `chaos` command does.
+//! Failure scenarios, the planted-bug drill, and the implementation of the `chaos` command.
 //!
-//! A scenario is an integration test in `tests/`: about ten lines that set up, break and check, with a doc comment that names the
-//! promise and the rule it rests on. Each runs over a fixed list of seeds, so that every run of `cargo test` is the same.
+//! A scenario is an integration test in `tests/`: about ten lines that set up a cluster, inject faults and check the result, with
+//! a doc comment that names the guarantee and the invariant behind it. Each uses a fixed list of seeds, so `cargo test` is
+//! deterministic.
 
 pub mod capsule;
 mod coverage;

@@ -278,7 +278,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     };
     let wanted = Cell::new(arguments.seeds);
     let mut sweep = job.run(|report| {
-        // Others take the place of idle runs.
+        // Idle runs are replaced by further seeds.
         if Busy::of(report).reaches(&BUSY) || !report.is_ok() {
             wanted.set(wanted.get().saturating_sub(1));
         }
@@ -321,7 +321,7 @@ fn run_sweep(arguments: &SweepArguments) -> Outcome {
     Ok(failed == 0 && is_covered)
 }
 
-/// Returns how many runs it may take at most until so many count: only a broken swarm has more idle ones.
+/// Returns the run limit for reaching `seeds` non-idle runs. Only a broken swarm needs more.
 const fn with_spares(seeds: u64) -> u64 {
     seeds.saturating_mul(2).saturating_add(10)
 }
@@ -336,7 +336,7 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// Runs the seeds for as long as `go_on` says; writes a capsule for each failure.
+    /// Runs seeds while `go_on` returns true, and writes a capsule for each failure.
     fn run(&self, go_on: impl Fn(&Report) -> bool) -> Result<Sweep, Box<dyn Error>> {
         let began = Instant::now();
         let (mut sweep, mut told, mut trouble) = (Sweep::default(), began, None);

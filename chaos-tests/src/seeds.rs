@@ -1,21 +1,21 @@
-//! Which seeds a test runs, and running a scenario over them.
+//! Selects a test's seeds, runs a scenario with each, and sums the reports' counters.
 
 use seedlog_sim::{broker::today, report::Report, run::Watch, scenario::Scenario};
 
 /// Replays one seed, decimal or `0x…`.
 pub const SEED: &str = "SEEDLOG_SEED";
-/// Runs so many seeds instead of the fixed few.
+/// Overrides the number of seeds.
 pub const SEEDS: &str = "SEEDLOG_SEEDS";
-/// Shows so many lines of the trace, also of a run that passes.
+/// Prints this many trace lines, even if the run passes.
 pub const LINES: &str = "SEEDLOG_LINES";
 /// Writes the timeline of the last run to this file.
 pub const HTML: &str = "SEEDLOG_HTML";
 
-/// Returns the seeds of a test: `default` of them unless the environment says otherwise.
+/// Returns the seeds of a test: `default` of them unless the environment overrides it.
 ///
 /// # Panics
 ///
-/// Panics on a variable that is no number: running other seeds than those meant would hide it.
+/// Panics if a variable is not a number, instead of silently running the wrong seeds.
 #[must_use]
 pub fn seeds(default: u64) -> Vec<u64> {
     if let Some(seed) = read(SEED) {
@@ -31,7 +31,7 @@ fn read(name: &str) -> Option<u64> {
     number
 }
 
-/// Returns how a run is watched, as the environment says.
+/// Returns the tracing options that the environment selects.
 #[must_use]
 pub fn watch() -> Watch {
     let mut watch = std::env::var_os(HTML).map_or_else(Watch::default, |_| Watch::timeline());
@@ -44,7 +44,7 @@ pub fn watch() -> Watch {
     watch
 }
 
-/// Reads a seed as it is printed: decimal or `0x…`.
+/// Parses a decimal or `0x…` seed.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let text = text.trim();
@@ -54,7 +54,7 @@ pub fn parse(text: &str) -> Option<u64> {
     }
 }
 
-/// Runs a scenario with today's broker over its seeds; all checkers must hold in each.
+/// Runs a scenario with each of its seeds; all checkers must pass.
 ///
 /// # Panics
 ///
@@ -80,14 +80,14 @@ pub(crate) fn conclude(report: Report) -> Report {
     report
 }
 
-/// Counts over reports how often a fault of a kind took effect.
+/// Counts the faults of this kind that took effect.
 #[must_use]
 pub fn effective(reports: &[Report], kind: &str) -> u64 {
     let of = |report: &Report| report.tally.faults.get(kind).map_or(0, |f| f.effective);
     reports.iter().map(of).sum()
 }
 
-/// Counts over reports how often brokers said an event, by its name.
+/// Counts the broker events with this name.
 #[must_use]
 pub fn events(reports: &[Report], name: &str) -> u64 {
     let of = |report: &Report| report.tally.events.get(name).copied().unwrap_or_default();
@@ -103,14 +103,14 @@ pub fn activity(reports: &[Report], name: &str) -> u64 {
         .sum()
 }
 
-/// Counts over reports how often a produce was refused with an error code.
+/// Counts the Produce requests that were rejected with this error code.
 #[must_use]
 pub fn refused(reports: &[Report], code: i16) -> u64 {
     let of = |report: &Report| report.tally.refusals.get(&code).copied();
     reports.iter().filter_map(of).sum()
 }
 
-/// Counts over reports how often something happened that no promise forbids.
+/// Counts the occurrences of an anomaly that the guarantees allow.
 #[must_use]
 pub fn allowed(reports: &[Report], what: &str) -> u64 {
     let of = |report: &Report| {

@@ -11,7 +11,7 @@ use crate::capsule::{Capsule, failed_after, fingerprint};
 /// One reduction can enable another, but later rounds rarely gain much.
 const MAX_ROUNDS: usize = 3;
 
-/// What shrinking did.
+/// The result of shrinking a capsule.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The smallest capsule found.

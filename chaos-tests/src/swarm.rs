@@ -1,4 +1,5 @@
-//! The swarms: what a seed stands for in `hunt`, in the swarm tests and in the drill. One has one broker, the other three to five.
+//! Generates a random scenario from a seed, for `hunt`, the swarm tests and the drill. One swarm has one broker, the other three
+//! to five.
 
 use seedlog_core::planted::PlantedSet;
 use seedlog_sim::{
@@ -21,7 +22,7 @@ pub enum Family {
 }
 
 impl Family {
-    /// Returns its name, as a capsule bears it.
+    /// Returns the name used in capsule files.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -30,7 +31,7 @@ impl Family {
         }
     }
 
-    /// Finds it by its name.
+    /// Looks up a swarm by name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let all = [Self::Single, Self::Cluster];
@@ -115,7 +116,7 @@ fn with_corruption(scenario: Scenario, seed: u64) -> Scenario {
     crate::focused::healing::corrupt_replica(scenario, node, at, &mut stream)
 }
 
-/// Makes snapshots of the metadata every few records on some seeds.
+/// For some seeds, takes a metadata snapshot every few records.
 fn with_snapshots(scenario: Scenario, seed: u64) -> Scenario {
     let mut stream = Streams::new(seed).stream("snapshots");
     if !stream.one_in(3) {
@@ -126,10 +127,10 @@ fn with_snapshots(scenario: Scenario, seed: u64) -> Scenario {
     scenario.property(property, &bytes.to_string())
 }
 
-/// Draws the scenario of a seed with one broker.
+/// Generates the single-broker scenario of a seed.
 ///
-/// On top of what the nemesis draws, checkpoints come often, so that recovery rests on them, and some seeds damage logs at rest:
-/// beyond what one copy survives, but never silently.
+/// In addition to the nemesis's faults, checkpoints are frequent, so that recovery depends on them, and some seeds corrupt logs at
+/// rest. A single replica cannot survive that, but must report it.
 #[must_use]
 pub fn scenario(seed: u64, planted: PlantedSet) -> Scenario {
     Family::Single.scenario(seed, planted)
@@ -160,8 +161,7 @@ fn with_checkpoints(mut scenario: Scenario, stream: &mut Stream) -> Scenario {
     scenario
 }
 
-/// Damages log segments of the topics while their broker is down, some of them together with what indexes them: then recovery
-/// reads the whole segment.
+/// Corrupts log segments while their broker is down. Sometimes corrupts the index too, so that recovery reads the whole segment.
 fn damaging_logs(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let mut scenario = scenario.beyond_budget();
     for _ in 0..stream.within(1..=4) {

@@ -1,4 +1,4 @@
-//! Many runs: on all cores, counted, idle ones told apart.
+//! Runs many seeds in parallel and aggregates their results and coverage.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,26 +19,26 @@ use seedlog_sim::{
 
 use crate::{coverage, swarm::Family};
 
-/// A run is idle below so much simulated time, so many acknowledged writes or so many effective faults: it proves little.
+/// The minimum activity of a run. A run below any of these thresholds is idle and proves little.
 pub const BUSY: Busy = Busy {
     simulated: Duration::from_secs(60),
     acknowledged: 500,
     faults: 10,
 };
 
-/// How much a run did.
+/// The amount of activity in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Busy {
-    /// Simulated time.
+    /// The simulated duration.
     pub simulated: Duration,
-    /// Acknowledged writes.
+    /// The number of acknowledged writes.
     pub acknowledged: u64,
-    /// Faults that took effect; what follows from another fault is not counted.
+    /// Faults that took effect, excluding those caused by another fault.
     pub faults: u64,
 }
 
 impl Busy {
-    /// Reads it from a report.
+    /// Extracts the activity from a report.
     #[must_use]
     pub fn of(report: &Report) -> Self {
         Self {
@@ -48,7 +48,7 @@ impl Busy {
         }
     }
 
-    /// Whether it is at least `least` in each respect.
+    /// Whether every field is at least that of `least`.
     #[must_use]
     pub fn reaches(&self, least: &Self) -> bool {
         self.simulated >= least.simulated
@@ -56,7 +56,7 @@ impl Busy {
             && self.faults >= least.faults
     }
 
-    /// Picks a value in each respect, apart from each other.
+    /// Picks the value of each field independently.
     fn each(runs: &[Self], pick: impl Fn(usize) -> usize) -> Self {
         Self {
             simulated: nth(runs.iter().map(|run| run.simulated), &pick),
@@ -85,23 +85,23 @@ fn nth<T: Ord + Default>(values: impl Iterator<Item = T>, pick: impl Fn(usize) -
     values.into_iter().nth(at).unwrap_or_default()
 }
 
-/// What a sweep over seeds gave. A run that failed counts among the failed ones, one that did too little among the idle ones.
+/// The results of a sweep. Each run is failed, idle or counted.
 #[derive(Clone, Debug, Default)]
 pub struct Sweep {
     /// Runs that did enough and in which no checker failed.
     pub counted: Vec<Busy>,
-    /// Seeds whose run was idle, and what it did.
+    /// The seeds of idle runs, with their activity.
     pub idle: Vec<(u64, Busy)>,
     /// Seeds whose run failed, and the checker that failed first.
     pub failed: Vec<(u64, &'static str)>,
-    /// Runs that count in which a partition got another leader while writes were under way.
+    /// Counted runs in which a partition changed its leader with writes in flight.
     moved: usize,
-    /// How often a leader followed another without a record between them.
+    /// The number of leader epochs that ended without a record.
     unwritten_epochs: u64,
     kinds: BTreeMap<&'static str, FaultTally>,
     events: BTreeMap<&'static str, u64>,
     activity: BTreeMap<&'static str, u64>,
-    /// Runs that count and had idempotent producers or groups.
+    /// Counted runs with idempotent producers or groups.
     with_applications: usize,
     allowed: BTreeMap<&'static str, u64>,
     strict: usize,
@@ -112,7 +112,7 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Takes in a run and how long it took.
+    /// Records a run and its wall time.
     pub fn add(&mut self, report: &Report, took: Duration) {
         self.busy += took;
         if report.is_strict() {
@@ -193,19 +193,19 @@ impl Sweep {
         names
     }
 
-    /// Returns in how many of the runs that count a leader changed while writes were under way.
+    /// Returns the number of counted runs in which a leader changed with writes in flight.
     #[must_use]
     pub const fn moved(&self) -> usize {
         self.moved
     }
 
-    /// Returns the medians of the runs that count.
+    /// Returns the median of each field over the counted runs.
     #[must_use]
     pub fn medians(&self) -> Busy {
         Busy::each(&self.counted, |count| count / 2)
     }
 
-    /// Returns the least of each in the runs that count.
+    /// Returns the minimum of each field over the counted runs.
     #[must_use]
     pub fn least(&self) -> Busy {
         Busy::each(&self.counted, |_| 0)
@@ -285,9 +285,9 @@ impl fmt::Display for Sweep {
     }
 }
 
-/// Runs seeds on `jobs` threads; `each` sees each report as it comes and says whether to go on.
+/// Runs seeds on `jobs` threads. `each` receives every report and returns whether to continue.
 ///
-/// Which thread runs a seed changes nothing of its run.
+/// A run does not depend on the thread that executes it.
 pub fn run(
     seeds: impl Iterator<Item = u64> + Send,
     jobs: usize,

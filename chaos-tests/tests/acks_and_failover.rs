@@ -54,7 +54,7 @@ fn isolated_leader_is_replaced_and_rejoins() {
     });
 }
 
-/// A consumer that is cut off loses its partition to the other member, and gets one back afterwards. No record is skipped or repeated.
+/// An isolated consumer loses its partition to the other member, and gets one back afterwards. No record is skipped or repeated.
 #[test]
 fn group_rebalances_around_a_partitioned_member() {
     let simulation = orders(2)

@@ -47,7 +47,7 @@ const fn member(member: usize, fault: MemberFault) -> Fault {
     Fault::Member { member, fault }
 }
 
-/// All checkers hold without an exemption for lost data, and the run did what it is named for.
+/// Asserts that all checkers pass without a data loss exemption, and that the `activities` occurred.
 fn run(scenario: &Scenario, activities: &[&str]) -> Vec<Report> {
     let reports = check(2, scenario);
     for name in activities {

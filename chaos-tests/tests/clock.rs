@@ -1,4 +1,4 @@
-//! Clocks that jump, drift, flip and stand still.
+//! Scenarios with clocks that jump, drift, flip and freeze.
 
 use seedlog_chaos_tests::seeds::{check, effective};
 use seedlog_sim::{
@@ -20,8 +20,7 @@ fn clock(fault: ClockFault) -> Fault {
     Fault::Clock { node: 0, fault }
 }
 
-/// Wall time is data and decides nothing: it jumps by a day in both directions under load, and offsets, answers and records
-/// are what they would be anyway.
+/// The wall clock jumps by a day in both directions under load, without affecting offsets, responses or records.
 #[test]
 fn jumping_wall_clock_harms_nothing() {
     let day = 86_400_000;
@@ -40,7 +39,6 @@ fn jumping_wall_clock_harms_nothing() {
     assert_eq!(effective(&reports, "clock-jump"), 2 * reports.len() as u64);
 }
 
-/// Timers that run fast, slow or not at all delay; they break nothing.
 #[test]
 fn drifting_and_standing_clock_only_delays() {
     let scenario = scenario("drifting_and_standing_clock_only_delays")

@@ -1,8 +1,8 @@
-//! The random swarm of three and five brokers: each seed draws topics, copies, rules, clients and faults.
+//! Random scenarios with three or five brokers: each seed selects topics, replicas, flush policies, clients and faults.
 
 use seedlog_chaos_tests::{drill, focused::PROFILES, seeds, swarm::Family, sweep::Sweep};
 
-/// Every promise of every checker, whatever happens to the brokers and between them within the fault budget.
+/// All checkers pass under any broker and network faults within the fault budget.
 #[test]
 fn cluster_swarm_holds_every_promise() {
     let seeds = seeds::seeds(3);

@@ -1,4 +1,4 @@
-//! Death of the process or the machine between, within and after storage operations.
+//! Kills and power losses before, during and after each storage operation.
 
 use seedlog_chaos_tests::seeds::{check, effective, events, seeds};
 use seedlog_core::planted::{Planted, PlantedSet};
@@ -32,8 +32,8 @@ fn at(nth: u64, moment: Moment) -> Trigger {
 
 const MOMENTS: [Moment; 3] = [Moment::Before, Moment::Within(500), Moment::After];
 
-/// A roll is finished or undone whatever it dies in the middle of: the machine loses power at every storage operation of the
-/// partition's folder over several rolls, before, within and after its effect, and nothing acknowledged is missing afterwards.
+/// An interrupted segment roll is completed or undone. The power fails before, during and after every storage operation in the
+/// partition's directory over several rolls, and no acknowledged record is lost.
 #[test]
 fn power_loss_at_every_storage_operation_of_a_roll_is_survived() {
     let (down_ms, survival) = (1, Survival::Scattered);
@@ -56,7 +56,7 @@ fn power_loss_at_every_storage_operation_of_a_roll_is_survived() {
     }
 }
 
-/// The same with a process that dies and a page cache that stays.
+/// The same with a kill, which preserves the page cache.
 #[test]
 fn kill_at_every_storage_operation_of_a_roll_is_survived() {
     let kill = Fault::Crash {
@@ -74,9 +74,9 @@ fn kill_at_every_storage_operation_of_a_roll_is_survived() {
     }
 }
 
-/// A first start that dies leaves a folder that starts: the machine dies at every storage operation of the founding of the cluster,
-/// before, within and after its effect, dies once more in the start that finds what is left of it, and then serves. Identity,
-/// vote, first entries and registration are written beside each other, so a power loss may leave any of them, each perhaps torn.
+/// An interrupted bootstrap leaves a usable log directory. The node crashes before, during and after every storage operation of
+/// the bootstrap, crashes again during the next start, and then serves. Its identity, vote, first metadata records and
+/// registration are written concurrently, so a power loss may leave any subset of them, each possibly torn.
 #[test]
 fn death_at_every_storage_operation_of_a_first_start_is_survived() {
     let kill = Fault::Crash {
@@ -112,12 +112,12 @@ fn death_at_every_storage_operation_of_a_first_start_is_survived() {
             }
         }
     }
-    // An operation that the first death took with it may have been the one that the second waited for.
+    // The first crash may have cancelled the operation that would trigger the second.
     assert!(deaths > 700, "{deaths}");
 }
 
-/// The synced mark is never ahead and never taken for more than it says, whatever the file dies in the middle of: after each death at
-/// one of its operations the log opens whole, and is never reported as damaged.
+/// The flushed offset checkpoint never overstates what is durable. After a crash at any operation on its file, the log opens
+/// intact and is not reported as corrupt.
 #[test]
 fn death_at_every_storage_operation_of_the_synced_marks_is_survived() {
     let kill = Fault::Crash {
@@ -152,8 +152,7 @@ fn death_at_every_storage_operation_of_the_synced_marks_is_survived() {
     }
 }
 
-/// An orderly stop may be asked for between any two operations, while a log opens, rolls or writes: it ends, and the next start
-/// finds everything.
+/// A clean shutdown may start between any two operations while a log opens, rolls or appends. It completes and loses nothing.
 #[test]
 fn clean_stop_at_every_storage_operation_is_orderly() {
     let stop = |down_ms| Fault::CleanStop { node: 0, down_ms };
@@ -168,12 +167,12 @@ fn clean_stop_at_every_storage_operation_is_orderly() {
             stops += effective(&[report], "clean-stop");
         }
     }
-    // A node that still recovers is not stopped in good order.
+    // A node that is still recovering does not shut down cleanly.
     assert!(stops > 120, "{stops}");
 }
 
-/// An orderly stop that comes while logs still recover vouches for none that was not closed (B45): the next start believes no
-/// mark that is older than what the recovery kept.
+/// A shutdown during recovery does not declare unclosed logs clean (B45): the next start trusts no checkpoint that is older than
+/// the recovered data.
 #[test]
 fn stop_during_a_recovery_vouches_for_no_log_that_was_not_closed() {
     let ready = Trigger::Event {
@@ -202,7 +201,7 @@ fn stop_during_a_recovery_vouches_for_no_log_that_was_not_closed() {
     assert_eq!(effective(&reports, "clean-stop"), reports.len() as u64);
 }
 
-/// Recovery may itself die at any operation, again and again: the next one starts from what is there.
+/// Recovery can be interrupted repeatedly, at any operation.
 #[test]
 fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
     let loss = |down_ms| Fault::PowerLoss {
@@ -226,7 +225,7 @@ fn power_loss_at_every_storage_operation_of_a_recovery_is_survived() {
     }
 }
 
-/// A write that the power loss tore is a torn tail: it is cut, and what was acknowledged before it stays.
+/// Recovery truncates a write torn by a power loss, and keeps the records acknowledged before it.
 #[test]
 fn torn_tail_is_cut_and_nothing_else() {
     let torn = |nth, permille| Trigger::Storage {
@@ -249,7 +248,7 @@ fn torn_tail_is_cut_and_nothing_else() {
     assert!(events(&reports, "tail-cut") >= 2 * reports.len() as u64);
 }
 
-/// Eight kills in a row, some of them while the broker still recovers from the one before, end in a broker that serves.
+/// The broker serves again after eight consecutive kills, some of them during recovery.
 #[test]
 fn restart_storm_ends_in_service() {
     let kill = Fault::Crash {
@@ -273,8 +272,8 @@ fn restart_storm_ends_in_service() {
     assert!(effective(&reports, "crash") >= 6 * reports.len() as u64);
 }
 
-/// The clean marker is gone before anything changes (B45): a clean stop, new writes, then a power loss. A recovery that
-/// trusted the old marker would not look at the torn tail.
+/// The clean shutdown marker is removed before the first write (B45). After a clean shutdown, new writes and a power loss, a
+/// recovery that trusted the old marker would miss the torn tail.
 #[test]
 fn stale_clean_marker_is_not_trusted() {
     let scenario = scenario("stale_clean_marker_is_not_trusted")

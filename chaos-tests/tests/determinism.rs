@@ -1,4 +1,4 @@
-//! A run is a pure function of scenario and seed: one number says so.
+//! Compares digests to check that a run is a pure function of its scenario and seed.
 
 use std::{collections::BTreeSet, process::Command};
 
@@ -13,13 +13,13 @@ const CHILD: &str = "SEEDLOG_DIGEST_CHILD";
 /// The first seeds of each swarm: most kinds of faults take effect in one of them. `.ci/long swarm` runs 64.
 const SEEDS: u64 = 8;
 
-/// How far a seed is looked for in which a rare kind of fault takes effect.
+/// How many seeds are searched for one in which a rare kind of fault takes effect.
 const SEEDS_LOOKED_AT: u64 = 2_000;
 
-/// How much closer to each other the faults of a plan are than in the swarm: a short run has all of them.
+/// The factor by which fault times are divided, so that a short run includes all faults.
 const PRESSED: u64 = 7;
 
-/// A seed of a swarm, its minute of faults pressed into a few seconds.
+/// Runs a swarm seed with its minute of faults compressed into a few seconds.
 fn run(family: Family, seed: u64, watch: &Watch) -> Report {
     let scenario = family.scenario(seed, PlantedSet::NONE);
     let mut plan = scenario.planned().clone();
@@ -35,7 +35,6 @@ fn run(family: Family, seed: u64, watch: &Watch) -> Report {
     scenario.run_watched(seed, &today(), watch)
 }
 
-/// The digest of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Digest {
     seed: u64,
@@ -46,7 +45,6 @@ struct Digest {
     faults: BTreeSet<&'static str>,
 }
 
-/// Runs seeds on two threads.
 fn digests(family: Family, seeds: &[u64], watch: &Watch) -> Vec<Digest> {
     let mut digests = Vec::new();
     sweep::run(
@@ -69,7 +67,7 @@ fn digests(family: Family, seeds: &[u64], watch: &Watch) -> Vec<Digest> {
     digests
 }
 
-/// The swarm and the seeds that a parent process asks for.
+/// Returns the swarm and seeds that the parent process requested.
 fn asked_for() -> Option<(Family, Vec<u64>)> {
     let asked = std::env::var(CHILD).ok()?;
     let mut words = asked.split(' ');
@@ -77,7 +75,7 @@ fn asked_for() -> Option<(Family, Vec<u64>)> {
     Some((family, words.filter_map(seeds::parse).collect()))
 }
 
-/// Prints digests when a test below asks for them in a process of its own; does nothing otherwise.
+/// Prints digests when run as a child process of a test below; does nothing otherwise.
 #[test]
 fn child_prints_digests() {
     if let Some((family, seeds)) = asked_for() {
@@ -87,13 +85,12 @@ fn child_prints_digests() {
     }
 }
 
-/// Equal whole-run digests in two processes and in one, with checkers and traces on and off, beside other runs and tests.
+/// Digests are equal across processes, with checkers and traces on or off, and with other runs in parallel.
 #[test]
 fn digest_is_a_function_of_the_seed() {
     compare(Family::Single);
 }
 
-/// The same of several brokers, with all faults between them.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
 fn digest_of_a_cluster_is_a_function_of_the_seed() {
@@ -128,7 +125,7 @@ fn compare(family: Family) {
         trace_lines: 0,
         ..Watch::default()
     };
-    // A run ends when a checker finds something: only without checkers does it go on.
+    // A checker failure ends a run early, so its digest differs from the run without checkers.
     let sound = here
         .iter()
         .zip(digests(family, &seeds, &unwatched))
@@ -139,8 +136,7 @@ fn compare(family: Family) {
     }
 }
 
-/// Runs the first seeds, and for each kind of fault that took effect in none of them the next one in which it does: the runs stand for
-/// the whole fault set of the swarm.
+/// Runs the first seeds, plus one for each kind of fault that they miss, to cover all of the swarm's faults.
 fn digests_of_all_kinds(family: Family) -> Vec<Digest> {
     let first = seeds::seeds(SEEDS);
     let mut all = digests(family, &first, &Watch::default());
@@ -172,7 +168,7 @@ fn digests_of_all_kinds(family: Family) -> Vec<Digest> {
     all
 }
 
-/// Each watch alone changes nothing either, and another seed is another run.
+/// No single observer changes the digest, but another seed does.
 #[test]
 fn watching_changes_nothing() {
     let run = |seed, watch: &Watch| run(Family::Single, seed, watch);

@@ -1,4 +1,4 @@
-//! Disks that fill up, fail, stall, or forget.
+//! Scenarios with disks that fill up, fail, stall or corrupt data.
 
 use seedlog_chaos_tests::seeds::{allowed, check, effective, events};
 use seedlog_sim::{
@@ -40,8 +40,7 @@ fn damage(damage: Damage, file: &str, clean: bool) -> Fault {
     }
 }
 
-/// A full disk refuses writes and harms none that it took: with room again the broker serves, and all that it acknowledged
-/// is there.
+/// Writes fail on a full disk. Once space is freed the broker serves again, with all acknowledged records.
 #[test]
 fn full_disk_harms_nothing_acknowledged() {
     let scenario = scenario("full_disk_harms_nothing_acknowledged")
@@ -57,8 +56,8 @@ fn full_disk_harms_nothing_acknowledged() {
     assert!(effective(&reports, "disk-full") > 0);
 }
 
-/// An orderly stop ends on a full disk too, however often checkpoints are due: what cannot be written is not vouched for, and the
-/// next start reads it.
+/// A clean shutdown completes on a full disk, however often checkpoints are due. The next start recovers the data that could not
+/// be checkpointed.
 #[test]
 fn stop_on_a_full_disk_ends() {
     let scenario = scenario("stop_on_a_full_disk_ends")
@@ -83,8 +82,8 @@ fn stop_on_a_full_disk_ends() {
     assert_eq!(effective(&reports, "clean-stop"), reports.len() as u64);
 }
 
-/// A failed sync is fatal for its log directory (B43): its dirty pages are gone, a later sync that succeeds proves nothing, and
-/// nothing in flight is acknowledged. The broker recovers from what is on disk.
+/// A failed fsync is fatal for its log directory (B43): the dirty pages are lost, so a later successful fsync proves nothing. No
+/// write in flight is acknowledged, and the broker recovers from disk.
 #[test]
 fn failed_sync_is_never_believed() {
     let fail = PlannedDiskFault::FailSync {
@@ -100,7 +99,7 @@ fn failed_sync_is_never_believed() {
     assert!(events(&reports, "log-dir-failed") >= reports.len() as u64);
 }
 
-/// A write error, whole or in the middle, is answered as an error or unknown, never as stored.
+/// A failed or partial write yields an error or an unknown outcome, never an acknowledgement.
 #[test]
 fn failed_write_is_not_acknowledged() {
     let fail = |short| PlannedDiskFault::FailWrite {
@@ -117,7 +116,7 @@ fn failed_write_is_not_acknowledged() {
     assert!(effective(&reports, "write-error") >= reports.len() as u64);
 }
 
-/// A disk that stalls for seconds delays answers and breaks none, with syncs alone and with everything.
+/// Stalls of several seconds, of fsyncs or of all operations, only delay responses.
 #[test]
 fn slow_disk_only_delays() {
     let stall = |syncs_only| {
@@ -134,8 +133,8 @@ fn slow_disk_only_delays() {
     assert_eq!(allowed(&reports, "unsynced record lost by power loss"), 0);
 }
 
-/// Indexes are made again when they are missing, short, zeroed or wrong, after a crash and after a clean stop; no look-up goes
-/// wrong and no record is lost.
+/// Missing, short, zeroed or wrong indexes are rebuilt, after a crash and after a clean shutdown. Lookups stay correct and no
+/// record is lost.
 #[test]
 fn damaged_index_is_made_again() {
     let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero, Damage::Remove];
@@ -148,8 +147,9 @@ fn damaged_index_is_made_again() {
     assert!(events(&reports, "index-rebuilt") > 0);
 }
 
-/// Damage below the synced mark is no torn tail (B47): a bit flips in a log, then its index is lost, so that recovery reads the
-/// whole segment; the log is taken offline by name, never silently cut. The recovery point follows within 50 ms here.
+/// Corruption below the flushed offset is not a torn tail (B47). A bit flips in a segment and its index is lost, so recovery reads
+/// the whole segment. The log is reported and taken offline, never silently truncated. The recovery point lags by at most 50 ms
+/// here.
 #[test]
 fn damaged_log_is_reported_and_not_cut() {
     let scenario = Scenario::new("disk", "damaged_log_is_reported_and_not_cut")
@@ -165,8 +165,8 @@ fn damaged_log_is_reported_and_not_cut() {
     assert!(events(&reports, "partition-offline") > 0);
 }
 
-/// The synced mark follows each group commit: bytes that go bad after a kill are reported however short before it they were
-/// synced, with recovery points that are checkpointed once a minute.
+/// The flushed offset is recorded after each group commit. After a kill, corruption of even the last fsynced bytes is reported,
+/// although recovery points are checkpointed only once a minute.
 #[test]
 fn damage_to_what_was_just_acknowledged_is_reported_and_not_cut() {
     let kinds = [Damage::FlipBit, Damage::Cut, Damage::Zero];
@@ -188,8 +188,8 @@ fn damage_to_what_was_just_acknowledged_is_reported_and_not_cut() {
     assert!(offline >= 9, "{offline}");
 }
 
-/// After a power loss the mark lags by a tenth of a second: what was synced before is reported, and what was synced since is accepted
-/// as cut only because its bytes went bad.
+/// After a power loss, the recorded flushed offset lags by 100 ms. Corruption of older data is reported. Data fsynced since then
+/// may be truncated, but only if it is corrupt.
 #[test]
 fn damage_after_a_power_loss_is_reported_but_for_the_last_moment() {
     let bad = |kind| Fault::Damage {

@@ -1,5 +1,5 @@
-//! The planted-bug drill over a few seeds: each bug is found, first by a checker that the catalogue names, by a seed that passes
-//! without it. The full hunt is `cargo run --bin seedlog-chaos-tests -- drill`.
+//! A short planted-bug drill: an expected checker detects each bug first, in a seed that passes without the bug. The full drill is
+//! `cargo run --bin seedlog-chaos-tests -- drill`.
 
 use std::sync::Mutex;
 
@@ -21,7 +21,7 @@ fn known(family: Family, bug: Planted) -> &'static Drill {
         .expect("a drill for each bug")
 }
 
-/// How many seeds may miss a bug that one in ten finds: which ones do changes with every change of the core.
+/// Enough seeds for a bug that one in ten detects. Any change of the core changes which seeds do.
 const FEW_SEEDS: u64 = 64;
 
 /// The layers of a swarm scenario that a bug needs. Leaving the others out keeps runs short and their seeds stable.
@@ -79,92 +79,92 @@ fn drill_applications(bug: Planted, likely: u64) {
     look_for(Family::Single, Clients::Applications, bug, likely);
 }
 
-/// A copy counts only when it is durable.
+/// A replica counts towards an acknowledgement only after its fsync.
 #[test]
 fn b33_answer_before_the_sync_is_found() {
     drill(Planted::B33);
 }
 
-/// What refers to data is durable after the data.
+/// A checkpoint becomes durable after the data that it refers to.
 #[test]
 fn b34_mark_saved_before_its_data_is_found() {
     drill(Planted::B34);
 }
 
-/// A failed sync is fatal; a later one proves nothing.
+/// A failed fsync is fatal; a later successful one proves nothing.
 #[test]
 fn b43_failed_sync_believed_is_found() {
     drill(Planted::B43);
 }
 
-/// A new file counts when its folder is synced.
+/// A new file is durable only once its directory is fsynced.
 #[test]
 fn b44_missing_folder_sync_is_found() {
     drill(Planted::B44);
 }
 
-/// The clean marker vouches for the stop that wrote it and for no later one.
+/// The clean shutdown marker is valid only for the shutdown that wrote it.
 #[test]
 fn b45_stale_clean_marker_is_found() {
     drill(Planted::B45);
 }
 
-/// Recovery syncs what it keeps before it counts it.
+/// Recovery fsyncs the records that it keeps before treating them as durable.
 #[test]
 fn b46_recovery_without_a_sync_is_found() {
     drill(Planted::B46);
 }
 
-/// Damage in the middle is no torn tail.
+/// Corruption in the middle of a log is not a torn tail.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
 fn b47_damage_cut_like_a_torn_tail_is_found() {
     drill(Planted::B47);
 }
 
-/// What belongs to a partition is decided by the metadata, once they are read.
+/// Stray logs can be identified only after the metadata is loaded.
 #[test]
 fn b76_logs_put_aside_before_the_metadata_are_read_are_found() {
     drill(Planted::B76);
 }
 
-/// A removal from the in-sync replicas counts when the controller has committed it.
+/// An ISR shrink takes effect only once the controller has committed it.
 #[test]
 fn b04_high_watermark_over_a_proposed_isr_is_found() {
     drill_several(Planted::B04);
 }
 
-/// The high watermark stays while too few replicas are in sync.
+/// The high watermark does not advance while the ISR is below `min.insync.replicas`.
 #[test]
 fn b05_commit_below_min_isr_is_found() {
     drill_several(Planted::B05);
 }
 
-/// Consumers see what is committed, and nothing else.
+/// Consumers see only committed records.
 #[test]
 fn b09_records_visible_too_early_are_found() {
     drill_several(Planted::B09);
 }
 
-/// A leader says nothing of a high watermark that is older than its epoch.
+/// A new leader does not report a high watermark from before its epoch.
 #[test]
 fn b10_end_offset_that_goes_back_is_found() {
     drill_several(Planted::B10);
 }
 
-/// A follower cuts what its leader does not have, and not what it does not know to be committed.
+/// A follower truncates to where it diverges from the leader, not to its own high watermark.
 #[test]
 fn b13_truncation_to_the_own_high_watermark_is_found() {
     drill_several(Planted::B13);
 }
 
-/// Entries of older epochs are committed by one of the present epoch.
+/// Entries of older epochs are committed only through an entry of the current epoch.
 #[test]
 fn b27_commit_by_counting_old_copies_is_found() {
     drill_several(Planted::B27);
 }
 
-/// A folder is a topic's if it bears the topic's id, whatever its name.
+/// A directory belongs to a topic by topic id, not by name.
 #[test]
 #[ignore = "slow: .ci/long slow-tests"]
 fn b77_log_taken_for_that_of_a_topic_by_its_name_is_found() {

@@ -1,4 +1,4 @@
-//! Power loss under both flush rules.
+//! Power loss under both flush policies.
 
 use seedlog_chaos_tests::seeds::{allowed, check, effective, events};
 use seedlog_sim::{
@@ -28,7 +28,7 @@ fn power_loss(survival: Survival) -> Fault {
     }
 }
 
-/// Without a fault every write is answered, found again, and in order; nothing at all is lost.
+/// Without faults, every write is acknowledged and read back in order.
 #[test]
 fn healthy_minute_keeps_everything() {
     let scenario = scenario("healthy_minute_keeps_everything", Rule::Durable).lasting_ms(60_000);
@@ -37,8 +37,7 @@ fn healthy_minute_keeps_everything() {
     assert!(reports.iter().all(|r| r.findings.allowed.is_empty()));
 }
 
-/// Rule `durable`: whatever acks=1 or acks=-1 acknowledged survives any number of power losses, whatever they take of the
-/// unsynced bytes.
+/// With `durable`, records acknowledged with acks=1 or acks=-1 survive any number of power losses.
 #[test]
 fn durable_loses_nothing() {
     let scenario = [
@@ -58,8 +57,8 @@ fn durable_loses_nothing() {
     assert_eq!(allowed(&reports, LOSS), 0);
 }
 
-/// Rule `replicated` with one copy: a power loss may take unsynced records, and only those. The loss must be seen: a checker
-/// that cannot see an allowed loss cannot see a forbidden one.
+/// With `replicated` and one replica, a power loss may lose only unflushed records. The test requires a loss: a checker that
+/// misses an allowed loss would miss a forbidden one.
 #[test]
 fn replicated_loses_only_what_was_unsynced() {
     let scenario = scenario("replicated_loses_only_what_was_unsynced", Rule::Replicated)
@@ -94,7 +93,7 @@ fn flush_intervals_bound_the_loss() {
     assert!(by_time < unbounded / 10, "{by_time} of {unbounded}");
 }
 
-/// Rule `replicated`: the page cache outlives the process, so a kill alone loses nothing.
+/// The page cache outlives the process.
 #[test]
 fn kill_loses_nothing_under_replicated() {
     let kill = Fault::Crash {
@@ -109,8 +108,8 @@ fn kill_loses_nothing_under_replicated() {
     assert_eq!(allowed(&reports, LOSS), 0);
 }
 
-/// Recovery syncs what it keeps before it counts it (B46): records that a kill left in the page cache, that recovery read back
-/// and served, are still there after the power loss that follows.
+/// Recovery fsyncs the records that it keeps (B46). Records that a kill left in the page cache, and that were then served, survive
+/// a later power loss.
 #[test]
 fn kill_then_power_loss_keeps_what_recovery_served() {
     let after_recovery = Trigger::Event {

@@ -1,4 +1,4 @@
-//! What a release carries.
+//! Checks that release builds exclude the planted bugs.
 
 use std::process::Command;
 
@@ -26,8 +26,7 @@ fn features_of(package: &str) -> String {
     text
 }
 
-/// The binary of a release has no planted bug: the feature that compiles them in is not in its tree. The same look at this
-/// package, which has it, shows that the look can see it.
+/// The planted-bug feature is absent from the binary's dependency tree. This package has the feature, and is the positive control.
 #[test]
 fn release_has_no_planted_bug() {
     assert!(features_of("seedlog-chaos-tests").contains("planted-bugs"));

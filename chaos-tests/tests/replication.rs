@@ -1,4 +1,4 @@
-//! Three brokers, three copies, two of which have what is committed: what a cluster keeps, and what it may lose.
+//! Durability and failover scenarios with three brokers, three replicas and `min.insync.replicas=2`.
 
 use seedlog_chaos_tests::seeds::{allowed, check, effective, events, refused};
 use seedlog_sim::{
@@ -15,7 +15,7 @@ const FAILOVER: &str = "record of a deposed leader that nobody else had";
 const UNCLEAN: &str = "record lost by an unclean election";
 const NOT_ENOUGH_REPLICAS: i16 = 19;
 
-/// Failures are noticed soon, so that a run of half a minute sees several of them through.
+/// Uses short timeouts, so that several failovers complete in half a minute.
 fn scenario(name: &str, rule: Rule) -> Scenario {
     Scenario::new("replication", name)
         .brokers(3)
@@ -36,7 +36,7 @@ fn leader(place: usize, fault: Fault) -> Fault {
     }
 }
 
-/// A follower of the first partition fetches nothing for a while; the controller and clients still hear it.
+/// Blocks the fetches of a follower of the first partition. It stays connected to the controller and clients.
 fn without_fetches(nth: usize, for_ms: u64) -> Fault {
     let cut = Cut {
         from: Ends::Node(0),
@@ -78,7 +78,7 @@ fn leaders_changed(reports: &[Report]) -> u64 {
         .sum()
 }
 
-/// Without a fault every write is answered and found again, on every copy; nothing is lost and no leader changes.
+/// Without faults, every write is acknowledged and reaches every replica, and no leader changes.
 #[test]
 fn healthy_cluster_keeps_everything() {
     let scenario = scenario("healthy_cluster_keeps_everything", Rule::Durable);
@@ -88,7 +88,7 @@ fn healthy_cluster_keeps_everything() {
     assert_eq!(leaders_changed(&reports), 0);
 }
 
-/// acks=-1 waits for all in-sync replicas: a leader that dies takes nothing along that was acknowledged.
+/// acks=-1 waits for the whole ISR.
 #[test]
 fn leader_crash_loses_nothing_that_all_acknowledged() {
     let scenario = (1..=4).fold(
@@ -106,8 +106,8 @@ fn leader_crash_loses_nothing_that_all_acknowledged() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// acks=1 waits for the leader alone: what only a leader has that is cut off from the other brokers is lost with its leadership,
-/// and the loss is seen.
+/// acks=1 waits only for the leader. An isolated leader's unreplicated records are lost when it is deposed, and the checkers see
+/// that.
 #[test]
 fn deposed_leader_loses_what_only_it_acknowledged() {
     let name = "deposed_leader_loses_what_only_it_acknowledged";
@@ -123,7 +123,7 @@ fn deposed_leader_loses_what_only_it_acknowledged() {
     );
 }
 
-/// A controller that nobody hears gives up; another one takes its place, and nothing acknowledged is lost.
+/// An isolated controller resigns, another is elected, and no acknowledged record is lost.
 #[test]
 fn isolated_controller_is_replaced() {
     let isolated = |s: Scenario, at| {
@@ -136,7 +136,7 @@ fn isolated_controller_is_replaced() {
     assert!(events(&reports, "became-controller") >= 3 * reports.len() as u64);
 }
 
-/// The control plane alone is cut: the broker is fenced, and its leaderships move.
+/// Only the control plane is partitioned: the broker is fenced, and its leaderships move.
 #[test]
 fn cut_control_plane_moves_leaderships_and_loses_nothing() {
     let control = |from, to| Fault::Cut {
@@ -158,7 +158,6 @@ fn cut_control_plane_moves_leaderships_and_loses_nothing() {
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
-/// Links that come and go, and links that carry only one way, only delay.
 #[test]
 fn flapping_and_one_way_links_only_delay() {
     let flapping = (0..20).fold(
@@ -173,7 +172,7 @@ fn flapping_and_one_way_links_only_delay() {
     check(1, &scenario);
 }
 
-/// A broker that was stopped for longer than every timeout goes on in a cluster that went on without it.
+/// A broker resumes after a pause that was longer than every timeout.
 #[test]
 fn zombie_harms_nothing() {
     let pause = || Fault::Pause {
@@ -188,7 +187,7 @@ fn zombie_harms_nothing() {
     assert!(leaders_changed(&reports) > 0);
 }
 
-/// A follower that lags leaves the in-sync replicas, so that writes go on, and comes back when it has caught up.
+/// A lagging follower leaves the ISR, so that writes continue, and rejoins once it has caught up.
 #[test]
 fn lagging_follower_leaves_and_comes_back() {
     let slow = Fault::Link {
@@ -205,7 +204,6 @@ fn lagging_follower_leaves_and_comes_back() {
     assert!(reports.iter().all(|r| r.tally.acknowledged > 200));
 }
 
-/// All brokers restart in good order, one after the other: nothing is lost.
 #[test]
 fn rolling_restart_loses_nothing() {
     let scenario = (0..3).fold(
@@ -222,7 +220,7 @@ fn rolling_restart_loses_nothing() {
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
-/// Leaderships move away and back, several times in a row, while nobody writes: an epoch without a record harms nothing.
+/// Leadership moves away and back several times without writes, which leaves empty leader epochs.
 #[test]
 fn leaders_in_a_row_without_a_write_lose_nothing() {
     let name = "leaders_in_a_row_without_a_write_lose_nothing";
@@ -246,7 +244,7 @@ fn leaders_in_a_row_without_a_write_lose_nothing() {
     assert!(reports.iter().all(|r| r.tally.unwritten_epochs >= 4));
 }
 
-/// `min.insync.replicas`: with fewer in sync acks=-1 is refused, and nothing acknowledged is lost; when they are back, writes go on.
+/// Below `min.insync.replicas`, acks=-1 is rejected and no acknowledged record is lost. Writes resume when the replicas return.
 #[test]
 fn writes_are_refused_below_min_isr_and_go_on_above_it() {
     let name = "writes_are_refused_below_min_isr_and_go_on_above_it";
@@ -259,8 +257,8 @@ fn writes_are_refused_below_min_isr_and_go_on_above_it() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// KIP-966: of two followers that left, one did so while the in-sync set was large enough without it, and misses records; the other is
-/// eligible. When the last copy in sync dies, the eligible one leads, and nothing is lost.
+/// KIP-966: one follower leaves while the ISR is still large enough, and misses records; the second joins the ELR. When the last
+/// ISR member dies, the eligible replica is elected and nothing is lost.
 #[test]
 fn eligible_replica_takes_over_from_the_last_copy_in_sync() {
     let name = "eligible_replica_takes_over_from_the_last_copy_in_sync";
@@ -275,8 +273,8 @@ fn eligible_replica_takes_over_from_the_last_copy_in_sync() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// The only copy in sync is gone, and an operator wants any leader rather than none: what only that copy had is lost, every broker reports
-/// it, and nothing else is lost.
+/// The last ISR member is gone, and an operator requests an unclean election. Only the records unique to that replica are lost,
+/// and every broker reports it.
 #[test]
 fn unclean_election_on_request_loses_what_only_the_dead_had() {
     let name = "unclean_election_on_request_loses_what_only_the_dead_had";
@@ -299,7 +297,7 @@ fn unclean_election_on_request_loses_what_only_the_dead_had() {
     );
 }
 
-/// The controller dies at the moment at which a leader proposes other in-sync replicas: the next one decides, once.
+/// The controller dies just as a leader proposes an ISR change. The next controller decides it, once.
 #[test]
 fn change_of_the_isr_survives_the_controller() {
     let name = "change_of_the_isr_survives_the_controller";
@@ -330,8 +328,8 @@ fn configure(name: &str, value: &str) -> Fault {
     Fault::Ordered { order }
 }
 
-/// `min.insync.replicas` is lowered while only the leader is left in sync: writes that were refused go on, and nothing is lost. Raised
-/// again, it wants as many copies as before.
+/// Lowering `min.insync.replicas` lets a leader that is alone in the ISR accept writes again, without loss. Raising it restores
+/// the requirement.
 #[test]
 fn lowered_min_isr_lets_the_last_copy_take_writes() {
     let name = "lowered_min_isr_lets_the_last_copy_take_writes";
@@ -347,7 +345,7 @@ fn lowered_min_isr_lets_the_last_copy_take_writes() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// `flush.messages=1` on a topic that runs: from the next leader epoch on acks=-1 survives a power loss of all machines.
+/// After `flush.messages=1` is set on a live topic, acks=-1 survives a cluster-wide power loss from the next leader epoch on.
 #[test]
 fn switch_to_durable_holds_from_the_next_leader_on() {
     let name = "switch_to_durable_holds_from_the_next_leader_on";
@@ -365,8 +363,8 @@ fn switch_to_durable_holds_from_the_next_leader_on() {
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
-/// `flush.messages` is set to Kafka's default on a topic that runs: from then on a power loss of all machines takes what was unsynced, and
-/// the loss is seen.
+/// After `flush.messages` is set to Kafka's default on a live topic, a cluster-wide power loss loses unflushed records, and the
+/// checkers see that.
 #[test]
 fn switch_to_replicated_loses_only_what_was_unsynced() {
     let name = "switch_to_replicated_loses_only_what_was_unsynced";
@@ -404,8 +402,8 @@ fn flush_messages_bounds_the_loss_on_every_replica() {
     }
 }
 
-/// A topic is another one once it is created anew under its name (KIP-516): brokers that were away, or heard nothing of it, put the old log
-/// aside and begin with an empty one, and nobody reads, extends or misses what was the old one's.
+/// A recreated topic has a new id (KIP-516). Brokers that were down or missed the change treat the old log as stray and start an
+/// empty one. The old log is never read, appended to or reported as lost.
 #[test]
 fn topic_recreated_while_a_broker_is_away_mixes_nothing() {
     let name = "topic_recreated_while_a_broker_is_away_mixes_nothing";
@@ -434,7 +432,7 @@ const fn lose_all(survival: Survival) -> Fault {
     }
 }
 
-/// Whether a node gave up in each run, and said why in these words.
+/// Whether the node exited with this reason in every run.
 fn gave_up(reports: &[Report], node: usize, why: &str) -> bool {
     let mut words = reports
         .iter()
@@ -462,7 +460,7 @@ fn controller_with_an_empty_disk_rejoins() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// A new broker is started beside a cluster that runs: it is registered and serves. Without balancing, no leader changes.
+/// A new broker registers with a running cluster and serves. Without balancing, no leader changes.
 #[test]
 fn new_broker_joins_a_running_cluster() {
     let name = "new_broker_joins_a_running_cluster";
@@ -502,7 +500,6 @@ fn cluster_grows_from_3_to_30_brokers_and_ends_balanced() {
     );
 }
 
-/// A topic that is created once a new broker has joined may live there, and is as safe as any.
 #[test]
 fn topic_created_after_a_broker_joined_loses_nothing() {
     let created = Fault::Recreate {
@@ -521,7 +518,7 @@ fn topic_created_after_a_broker_joined_loses_nothing() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// A second node is started with the `node.id` of one that runs: it is refused by name, and harms nothing.
+/// A node with a duplicate `node.id` is rejected with a specific error, and does not affect the cluster.
 #[test]
 fn second_node_of_one_id_is_refused_by_name() {
     let name = "second_node_of_one_id_is_refused_by_name";
@@ -536,7 +533,7 @@ fn second_node_of_one_id_is_refused_by_name() {
     assert_eq!(allowed(&reports, UNSYNCED) + allowed(&reports, FAILOVER), 0);
 }
 
-/// A node dies and stays dead: the others elect leaders among themselves, and all that can be written is.
+/// A node dies permanently. The others elect new leaders, and partitions with enough replicas accept writes.
 #[test]
 fn cluster_gets_on_without_a_node_that_stays_dead() {
     let name = "cluster_gets_on_without_a_node_that_stays_dead";
@@ -554,7 +551,6 @@ fn all_lose_power(name: &str, rule: Rule) -> Vec<Report> {
     check(1, &scenario)
 }
 
-/// Rule `durable`: all machines lose power at once, and nothing acknowledged is lost.
 #[test]
 fn power_loss_of_all_loses_nothing_under_durable() {
     let name = "power_loss_of_all_loses_nothing_under_durable";
@@ -562,7 +558,7 @@ fn power_loss_of_all_loses_nothing_under_durable() {
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
-/// Rule `replicated`: when all machines lose power at once, unsynced records are lost, and the loss is seen.
+/// The checkers must observe the loss.
 #[test]
 fn power_loss_of_all_loses_what_was_unsynced_under_replicated() {
     let name = "power_loss_of_all_loses_what_was_unsynced_under_replicated";
@@ -573,7 +569,7 @@ fn power_loss_of_all_loses_what_was_unsynced_under_replicated() {
     );
 }
 
-/// Rule `replicated`: one machine's power loss is less than `min.insync.replicas` copies, and loses nothing.
+/// The power loss affects fewer than `min.insync.replicas` replicas.
 #[test]
 fn power_loss_of_one_loses_nothing_under_replicated() {
     let loss = |node| Fault::PowerLoss {
@@ -589,7 +585,7 @@ fn power_loss_of_one_loses_nothing_under_replicated() {
     assert_eq!(allowed(&reports, UNSYNCED), 0);
 }
 
-/// Two of three are gone: nothing is acknowledged by all, and when they are back everything goes on.
+/// While two of three nodes are down, no acks=-1 write succeeds. The cluster recovers when they return.
 #[test]
 fn lost_majority_is_regained() {
     let name = "lost_majority_is_regained";
@@ -625,7 +621,7 @@ fn lost_majority_is_regained() {
     check(1, &scenario);
 }
 
-/// Readers that read from the replica in their own rack see nothing that a failover takes back (KIP-392).
+/// Consumers that fetch from a follower in their rack never see records that a failover truncates (KIP-392).
 #[test]
 fn follower_reads_survive_a_failover() {
     let scenario = (1..=3).fold(

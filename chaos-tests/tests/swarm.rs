@@ -1,10 +1,9 @@
-//! The random swarm: each seed draws which topics, sizes, clients and faults exist at all.
+//! Random single-broker scenarios: each seed selects topics, sizes, clients and kinds of faults.
 
 use seedlog_chaos_tests::{drill, seeds, swarm::Family, sweep::Sweep};
 
-/// Every promise of every checker, whatever happens to one broker within the fault budget; damaged logs beyond it are reported
-/// and never silently cut. Runs that did too little do not count, and the runs that do reach every usual kind of fault,
-/// which takes the 20 seeds of `.ci/long slow-tests`.
+/// All checkers pass under any faults within the fault budget. Log corruption exceeds the budget, and must be reported, never
+/// silently truncated. The non-idle runs must cover every common kind of fault, which takes the 20 seeds of `.ci/long slow-tests`.
 #[test]
 fn swarm_holds_every_promise() {
     let seeds = seeds::seeds(5);

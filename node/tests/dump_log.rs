@@ -1,7 +1,6 @@
-//! Kafka's own tool reads what our broker left on disk: segments of all codecs, both kinds of index, the epoch checkpoint.
+//! Verifies Seedlog's files with Kafka's DumpLogSegments: segments of all codecs, both kinds of index, and the epoch checkpoint.
 //!
-//! Run it with `cargo test --test dump_log`; it installs Kafka's tools below `target/` first (see
-//! `.ci/client-tools`).
+//! Run it with `cargo test --test dump_log`; it installs Kafka's tools below `target/` first (see `.ci/client-tools`).
 
 use std::{
     collections::BTreeSet,
@@ -22,7 +21,7 @@ use seedlog_test_support::{
 
 const TOPIC: &str = "dumped";
 const PARTITIONS: [i32; 3] = [0, 1, 2];
-/// Of each client, codec and partition in each run.
+/// Per client, codec, partition and run.
 const RECORDS: usize = 150;
 
 fn main() {
@@ -40,7 +39,7 @@ fn main() {
         if run == 0 {
             let created = connection
                 .create_topic(TOPIC, 3, &[("segment.bytes", "1048576")])
-                .expect("an answer");
+                .expect("a response");
             assert_eq!(created, 0, "creating the topic");
         }
         produced += fill(&site, &tools, &work, run);
@@ -99,8 +98,7 @@ fn check_producer_snapshot(site: &Site, tools: &Path) {
     }
 }
 
-/// Produces to each partition with two clients and each codec; what time a record has goes up and down. Returns how many
-/// records each partition got.
+/// Produces to each partition with two clients and each codec, with out-of-order timestamps. Returns the records per partition.
 fn fill(site: &Site, tools: &Path, work: &Path, run: usize) -> usize {
     let now = SystemTime::now()
         .duration_since(UNIX_EPOCH)
@@ -138,7 +136,7 @@ fn fill(site: &Site, tools: &Path, work: &Path, run: usize) -> usize {
     produced
 }
 
-/// Text of which codecs save a little.
+/// Returns slightly compressible text.
 fn noise(seed: usize, size: usize) -> String {
     let mut state = u64::try_from(seed).expect("a small number") ^ 0x9e37_79b9_7f4a_7c15;
     let letter = |_| {
@@ -150,7 +148,7 @@ fn noise(seed: usize, size: usize) -> String {
     (0..size).map(letter).collect()
 }
 
-/// Files that begin at offset 0, as the tool wants them: of these it says nothing at all on standard error.
+/// The tool must print no warnings for files that start at offset 0.
 fn check_silence(site: &Site, tools: &Path) {
     let first = |partition| {
         let logs = files(&site.partition(TOPIC, partition), "log");
@@ -185,7 +183,7 @@ fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Bat
         );
     }
     for bad in ["isvalid: false", "Found ", "Mismatch"] {
-        assert!(!said.contains(bad), "the tool says {bad:?}");
+        assert!(!said.contains(bad), "the tool printed {bad:?}");
     }
     let indexes = [files(folder, "index"), files(folder, "timeindex")].concat();
     assert_eq!(
@@ -194,7 +192,7 @@ fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Bat
         "each segment has both indexes"
     );
     let said = dump(tools, &["--index-sanity-check"], &indexes, &[]);
-    // What the active segment's index had in memory only is made again at the next start.
+    // The active segment's in-memory index entries are only rebuilt at the next start.
     let lost = usize::from(end == "killed" || !has_indexed_batch(&logs[logs.len() - 1]));
     let passed = said
         .lines()
@@ -202,13 +200,13 @@ fn check(folder: &Path, tools: &Path, end: &str, produced: usize, batches: &[Bat
         .count();
     assert!(
         (indexes.len() - lost..=indexes.len()).contains(&passed),
-        "the tool says\n{said}"
+        "the tool printed\n{said}"
     );
     let said = dump(tools, &["--verify-index-only"], &indexes, &[]);
     let more = said
         .lines()
         .filter(|line| !line.starts_with("Dumping ") && !line.ends_with(" is empty."));
-    assert_eq!(more.count(), 0, "the tool says\n{said}");
+    assert_eq!(more.count(), 0, "the tool printed\n{said}");
     let entries: u64 = files(folder, "timeindex")
         .iter()
         .map(|file| size(file) / 12)
@@ -229,7 +227,7 @@ fn has_indexed_batch(log: &Path) -> bool {
     before_last.map(|batch| batch.bytes.len()).sum::<usize>() > 4096
 }
 
-/// What the tool says on standard error about each good segment but that of offset 0: it expects every file to begin there.
+/// Returns the tool's expected warnings: it warns about every valid segment that does not start at offset 0.
 fn first_offsets(logs: &[PathBuf]) -> Vec<String> {
     let offset = |log: &PathBuf| log.file_stem()?.to_str()?.parse::<u64>().ok();
     let later = logs
@@ -244,7 +242,7 @@ fn first_offsets(logs: &[PathBuf]) -> Vec<String> {
     lines.collect()
 }
 
-/// Runs the tool, which must succeed and say nothing else on standard error than what is expected there.
+/// Runs the tool, which must succeed and print only `expected` to standard error.
 fn dump(tools: &Path, options: &[&str], files: &[PathBuf], expected: &[String]) -> String {
     let names: Vec<String> = files
         .iter()
@@ -277,7 +275,7 @@ fn dump(tools: &Path, options: &[&str], files: &[PathBuf], expected: &[String]) 
 
 fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder)
-        .expect("the partition has a folder")
+        .expect("the partition has a directory")
         .map(|entry| entry.expect("an entry").path());
     let mut files: Vec<PathBuf> = entries
         .filter(|path| path.extension().is_some_and(|ours| ours == extension))
@@ -290,7 +288,7 @@ fn size(file: &Path) -> u64 {
     fs::metadata(file).expect("the file is there").len()
 }
 
-/// Reads the checkpoint in Kafka's text form, and holds each batch's epoch against it.
+/// Parses the leader epoch checkpoint in Kafka's text format, and checks each batch's epoch against it.
 fn check_epochs(folder: &Path, batches: &[Batch]) -> Vec<(i32, i64)> {
     let text =
         fs::read_to_string(folder.join("leader-epoch-checkpoint")).expect("the checkpoint is text");

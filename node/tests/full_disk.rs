@@ -1,8 +1,8 @@
-//! Fills the disk of a broker: what it acknowledged stays readable, also over `kill -9`, and it takes records again as soon as
-//! something is deleted, without help from outside.
+//! Fills a broker's disk. Acknowledged records stay readable, also after `kill -9`, and writes resume without intervention once
+//! data is deleted.
 //!
-//! Run it with `cargo test --test full_disk`. It starts itself again in a namespace in which it may mount a small file
-//! system of its own; it fails if user namespaces are unavailable.
+//! Run it with `cargo test --test full_disk`. It re-executes itself in a user namespace to mount a small file system, and fails if
+//! user namespaces are unavailable.
 
 use std::{
     fs,
@@ -18,11 +18,10 @@ use seedlog_test_support::{
     raw::{Batch, Connection},
 };
 
-/// Holds the folder in which the file system is mounted.
+/// The environment variable that holds the mount point.
 const MOUNTED: &str = "SEEDLOG_SMALL_DISK";
 const DISK: &str = "size=64m";
 const BATCH_BYTES: usize = 256 << 10;
-/// KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR: i16 = 56;
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -33,7 +32,7 @@ fn main() {
         return;
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("full-disk");
-    fs::create_dir_all(&folder).expect("a folder below target/ can be made");
+    fs::create_dir_all(&folder).expect("a directory below target/ can be created");
     let mount = |rest: &str| {
         let script = format!("mount -t tmpfs -o {DISK} seedlog \"$0\" && {rest}");
         let mut command = Command::new("unshare");
@@ -70,7 +69,7 @@ fn fill(folder: &Path) {
         delay,
     ];
     for (topic, configs) in [("bulk", &bulk[..]), ("kept", &kept[..])] {
-        let error = client.create_topic(topic, 1, configs).expect("an answer");
+        let error = client.create_topic(topic, 1, configs).expect("a response");
         assert_eq!(error, 0, "creating {topic}");
     }
 
@@ -98,14 +97,14 @@ fn fill(folder: &Path) {
     println!("all of it is there, after a kill -9 too");
 
     let middle = written[written.len() / 2];
-    let moved = client.delete_records("bulk", 0, middle).expect("an answer");
+    let moved = client.delete_records("bulk", 0, middle).expect("a response");
     assert_eq!(moved, (middle, 0), "records can be deleted on a full disk");
     await_room(&mut client, &mut process, "bulk", &mut written);
     fill_up(&mut client, &mut written);
     check(&mut client, &written, middle);
     println!("deleted records made room, and it is full again");
 
-    let error = client.delete_topic("bulk").expect("an answer");
+    let error = client.delete_topic("bulk").expect("a response");
     assert_eq!(error, 0, "a topic can be deleted on a full disk");
     await_room(&mut client, &mut process, "kept", &mut Vec::new());
     let mut refused = 0;
@@ -190,14 +189,14 @@ fn value(number: usize) -> Vec<u8> {
     value
 }
 
-/// Sends one batch; returns its offset and whether it was taken.
+/// Sends one batch; returns its offset and whether it was accepted.
 fn produce(client: &mut Connection, topic: &str, number: usize) -> (i64, bool) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.expect("the clock is past 1970").as_millis();
     let batch = Batch::of(&[value(number)], i64::try_from(now).expect("a time"));
     let answers = client
         .produce(topic, -1, &[(0, batch.bytes)])
-        .expect("an answer");
+        .expect("a response");
     assert!(
         [0, STORAGE_ERROR].contains(&answers[0].error),
         "{answers:?}"
@@ -205,7 +204,7 @@ fn produce(client: &mut Connection, topic: &str, number: usize) -> (i64, bool) {
     (answers[0].base_offset, answers[0].error == 0)
 }
 
-/// Produces until the disk is full; notes the offsets of what was taken.
+/// Produces until the disk is full, and records the acknowledged offsets.
 fn fill_up(client: &mut Connection, written: &mut Vec<i64>) {
     loop {
         let (offset, is_taken) = produce(client, "bulk", written.len());
@@ -217,9 +216,9 @@ fn fill_up(client: &mut Connection, written: &mut Vec<i64>) {
     }
 }
 
-/// Reads everything from an offset on: it must be what was acknowledged.
+/// Checks that the log from an offset on holds exactly the acknowledged records.
 fn check(client: &mut Connection, written: &[i64], from: i64) {
-    let found = client.read_all("bulk", 0, from).expect("an answer");
+    let found = client.read_all("bulk", 0, from).expect("a response");
     let promised = written.iter().enumerate();
     let promised: Vec<_> = promised.filter(|(_, offset)| **offset >= from).collect();
     assert_eq!(found.len(), promised.len());
@@ -232,7 +231,7 @@ fn check(client: &mut Connection, written: &[i64], from: i64) {
     }
 }
 
-/// Waits until a topic takes records again.
+/// Waits until a topic accepts writes again.
 fn await_room(client: &mut Connection, process: &mut Process, topic: &str, written: &mut Vec<i64>) {
     let deadline = Instant::now() + PATIENCE;
     loop {

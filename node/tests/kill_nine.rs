@@ -1,9 +1,8 @@
-//! Kills the broker under load, again and again, on one folder: nothing that it acknowledged may be missing or changed.
+//! Repeatedly kills a broker under load, on one log directory. No acknowledged record may be lost or changed.
 //!
-//! Run it with `cargo test --test kill_nine`; after `--` a number of rounds (50 when left out) and a seed. The
-//! topics have the rule `durable`, which is the default. Some kills are followed by what a crash may leave behind: a write cut
-//! short at the end of the log, indexes that are gone. What a kill alone cannot show (the page cache survives it) the
-//! simulator does.
+//! Run it with `cargo test --test kill_nine`; after `--` a number of rounds (default 50) and a seed. The topics use the default
+//! flush policy, `durable`. After some kills the test adds a torn write or removes the indexes. A kill preserves the page cache,
+//! so power loss is left to the simulator.
 
 use std::{
     collections::{BTreeMap, HashSet, VecDeque},
@@ -21,7 +20,7 @@ use seedlog_test_support::{
     raw::{self, Batch, Connection},
 };
 
-/// What was acknowledged: by topic, partition and base offset, the ids of the batch's records.
+/// The record ids of acknowledged batches, by topic, partition and base offset.
 type Acknowledged = BTreeMap<(String, i32), BTreeMap<i64, Vec<u64>>>;
 
 /// One acknowledged batch: its topic and partition, its base offset, and the ids of its records.
@@ -32,7 +31,7 @@ const PARTITIONS: i32 = 3;
 const PRODUCERS: u64 = 4;
 const IN_FLIGHT: usize = 5;
 
-/// How many batches of the load were acknowledged, over all lives.
+/// The number of acknowledged batches, over all rounds.
 static ANSWERS: AtomicU64 = AtomicU64::new(0);
 
 fn main() {
@@ -54,10 +53,10 @@ fn main() {
         let mut connection =
             Connection::open(site.address()).expect("a ready broker accepts connections");
         if round == 0 {
-            // Small segments, so that kills also meet rolls.
+            // Small segments, so that some kills interrupt a roll.
             let error = connection
                 .create_topic(TOPIC, PARTITIONS, &[("segment.bytes", "1048576")])
-                .expect("an answer");
+                .expect("a response");
             assert_eq!(error, 0, "creating the topic");
         }
         let held = verify(&mut connection, &acknowledged);
@@ -104,7 +103,7 @@ fn main() {
     println!("{rounds} passed, 0 failed");
 }
 
-/// Waits until the load is under way: a life begins with an answer, however slow the machine is.
+/// Waits for an acknowledgement, so that every round has one even on a slow machine.
 fn await_answer(before: u64) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while ANSWERS.load(Ordering::Relaxed) == before {
@@ -140,7 +139,7 @@ fn begin_load(site: &Site, round: u64, dice: &mut Dice) -> Vec<JoinHandle<Vec<An
     (0..PRODUCERS).map(begin).collect()
 }
 
-/// Notes what a round's producers were told; returns how many records they were promised.
+/// Adds a round's batches to `acknowledged`; returns their number of records.
 fn note(acknowledged: &mut Acknowledged, answers: impl Iterator<Item = Answer>) -> usize {
     let mut gained = 0;
     for (place, base_offset, ids) in answers {
@@ -154,13 +153,13 @@ fn note(acknowledged: &mut Acknowledged, answers: impl Iterator<Item = Answer>) 
     gained
 }
 
-/// What a crash can leave behind beside the log itself, now and then: a write that was cut short, or no indexes at all.
+/// In some rounds, simulates the effects of a crash: a torn write or missing indexes.
 fn harm(site: &Site, round: u64, dice: &mut Dice) {
     for partition in 0..PARTITIONS {
         let folder = site.partition(TOPIC, partition);
         let files = || {
             fs::read_dir(&folder)
-                .expect("the partition has a folder")
+                .expect("the partition has a directory")
                 .map(|entry| entry.expect("an entry").path())
         };
         let with = |extension: &str| {
@@ -190,7 +189,7 @@ fn harm(site: &Site, round: u64, dice: &mut Dice) {
     }
 }
 
-/// A topic of this round alone: what was just made must survive as well.
+/// Creates and fills a topic for this round: a new topic must survive the kill too.
 fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Answer> {
     let topic = format!("made.{round}");
     assert_eq!(
@@ -208,7 +207,7 @@ fn create_and_fill(connection: &mut Connection, round: u64) -> io::Result<Answer
     Ok(((topic, 0), 0, ids))
 }
 
-/// Keeps requests in flight until the broker is gone; hands back what was acknowledged.
+/// Keeps requests in flight until the broker dies; returns the acknowledged batches.
 fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
     let mut acknowledged = Vec::new();
     let mut pending: VecDeque<(i32, BTreeMap<i32, Vec<u64>>)> = VecDeque::new();
@@ -244,12 +243,12 @@ fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
             return acknowledged;
         };
         let (sent, mut ids) = pending.pop_front().expect("requests are in flight");
-        assert_eq!(answered, sent, "answers keep the order of requests");
+        assert_eq!(answered, sent, "responses are in request order");
         for answer in raw::produced(&body) {
-            // A broker that is about to stop may refuse; then nothing is promised.
+            // A stopping broker may reject a batch, which then has no guarantee.
             let ids = ids
                 .remove(&answer.partition)
-                .expect("an answer for each partition");
+                .expect("a response for each partition");
             if answer.error == 0 {
                 ANSWERS.fetch_add(1, Ordering::Relaxed);
                 acknowledged.push((
@@ -262,12 +261,11 @@ fn produce(address: SocketAddr, producer: u64, mut dice: Dice) -> Vec<Answer> {
     }
 }
 
-/// Reads everything: offsets without gaps, each acknowledged batch in its place with its content, nothing twice, nothing
-/// that nobody sent.
+/// Checks for contiguous offsets, each acknowledged batch unchanged at its offset, and no duplicate or phantom records.
 fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
     let topics: HashSet<String> = connection
         .topics()
-        .expect("an answer")
+        .expect("a response")
         .into_iter()
         .collect();
     let mut places: Vec<(String, i32)> = (0..PARTITIONS)
@@ -303,7 +301,7 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
                 .collect();
             assert_eq!(
                 batch.next_offset(),
-                next + i64::try_from(ids.len()).expect("few records")
+                next + i64::try_from(ids.len()).expect("the record count fits")
             );
             if let Some(promised) = promised.remove(&next) {
                 assert_eq!(
@@ -325,13 +323,13 @@ fn verify(connection: &mut Connection, acknowledged: &Acknowledged) -> usize {
         );
         let (error, _, end) = connection
             .offset_at(&topic, partition, -1)
-            .expect("an answer");
+            .expect("a response");
         assert_eq!((error, end), (0, next), "the end of {topic}-{partition}");
     }
     seen.len()
 }
 
-/// An id that no other record has.
+/// Returns a unique record id.
 fn id(producer: u64, number: u64) -> u64 {
     producer << 32 | number
 }
@@ -344,7 +342,7 @@ fn batch(ids: &[u64]) -> Vec<u8> {
     Batch::of(&values, i64::try_from(now.as_millis()).expect("a time")).bytes
 }
 
-/// The record that belongs to an id: the id and up to a kilobyte that follows from it.
+/// Returns a record's value: its id and up to a kilobyte derived from it.
 fn value(id: u64) -> Vec<u8> {
     let mut dice = Dice(id);
     let size = dice.roll() % 1000;
@@ -353,14 +351,14 @@ fn value(id: u64) -> Vec<u8> {
     value
 }
 
-/// The id of a record, whose content must be the one that belongs to it.
+/// Returns a record's id after verifying its content.
 fn checked_id(found: &[u8]) -> u64 {
     let id = u64::from_be_bytes(found[..8].try_into().expect("eight bytes"));
     assert!(found == value(id), "record {id:x} was changed");
     id
 }
 
-/// Numbers that look like chance, the same for a seed.
+/// A seeded pseudorandom generator.
 struct Dice(u64);
 
 impl Dice {

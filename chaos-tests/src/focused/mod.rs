@@ -113,7 +113,6 @@ impl Profile {
     }
 }
 
-/// Draws the scenario of a focused seed.
 pub(crate) fn scenario(seed: u64) -> Option<Scenario> {
     let profile = Profile::of(seed)?;
     let brokers = match profile.family {

@@ -1,4 +1,4 @@
-//! The workload, and the oracle: what the client was told, and nothing else.
+//! The workload, and an oracle built only from the responses that the client received.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,7 +23,7 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
 
-/// The scrub is off, so that no case passes by its luck.
+/// The scrub is off, so that no case passes because the scrub happened to find the corruption.
 pub(crate) fn scenario(nodes: u8) -> Scenario {
     let mut scenario = Scenario::new("corruption", "enumeration").brokers(nodes.into());
     for (topic, policy, segment_bytes) in [

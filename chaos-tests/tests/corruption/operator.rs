@@ -1,4 +1,5 @@
-//! What the operator of a single node does about an offline partition or an exit: read the message, and run `seedlog recover`.
+//! Simulates the operator of a single node, who reads the message about an offline partition or an exit and runs `seedlog
+//! recover`.
 
 use seedlog_core::{
     event::Event,

@@ -57,7 +57,7 @@ struct Mailbox {
     inputs: VecDeque<ClientInput>,
     outputs: VecDeque<ClientOutput>,
     wall_ms: i64,
-    /// What an operator would see of offline partitions and exits.
+    /// The logged events about offline partitions and exits.
     alarms: Vec<Event>,
     panic: Option<String>,
 }

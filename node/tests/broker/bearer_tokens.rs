@@ -142,7 +142,7 @@ fn keys_follow_a_rotation_and_outlast_an_outage_of_the_issuer() {
     setup.run(&old, "topic list").unwrap();
 
     setup.issuer.state().is_down = true;
-    // A stranger's token makes the broker try to fetch the keys.
+    // A token signed with an unknown key makes the broker try to fetch the keys.
     let foreign = setup.holding(&setup.issuer.state().token("foreign"));
     wait_until("a second failed fetch", || {
         setup

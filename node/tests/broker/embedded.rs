@@ -1,4 +1,4 @@
-//! The embedded cluster.
+//! Tests of the in-process cluster that applications embed in their tests.
 
 use std::{net::TcpStream, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Produce requests that are validated beside the event loop.
+//! Validation of Produce requests on I/O threads, off the event loop.
 
 use std::fs;
 

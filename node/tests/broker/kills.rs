@@ -11,7 +11,6 @@ use seedlog_test_support::{
 /// Offset and value of acknowledged records.
 type Acknowledged = Vec<(i64, Vec<u8>)>;
 
-/// Produces until the broker is gone.
 fn produce_until_killed(
     broker: &Process,
     round: u32,
@@ -34,7 +33,7 @@ fn produce_until_killed(
     })
 }
 
-/// Fifty kills at different moments; after each, everything that was ever acknowledged is there, byte for byte, at its offset.
+/// After each of fifty kills at different moments, every acknowledged record is unchanged at its offset.
 #[test]
 fn nothing_acknowledged_is_lost_by_kills() {
     let dir = temp_dir();

@@ -1,4 +1,4 @@
-//! Connection limits that keep clients out, and the way back.
+//! Connection limits that lock clients out, and how an operator recovers.
 
 use seedlog_core::protocol::messages::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequestData,

@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "what these helpers cannot get is the failure of the test that asked"
+    reason = "an error in a helper should fail the calling test"
 )]
 
 mod access;

@@ -1,4 +1,4 @@
-//! Who may read a node's files.
+//! The permissions of a node's files and directories.
 
 use std::{
     fs::{self, Permissions},

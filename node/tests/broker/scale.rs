@@ -1,4 +1,4 @@
-//! More partitions than open at once, close at once, fit into one group commit or have a file descriptor.
+//! Partition counts above the limits on concurrent opens and closes, group commit size and file descriptors.
 
 use seedlog_test_support::{
     broker::{Process, Site},

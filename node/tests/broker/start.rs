@@ -1,4 +1,4 @@
-//! Starting, stopping, and what the command says.
+//! Broker startup and shutdown, and their messages.
 
 use std::{
     fs::{self, File},
@@ -135,7 +135,7 @@ fn a_folder_in_use_is_named() {
     broker.stop();
 }
 
-/// Whoever starts from Kafka's own settings names Kafka's own folder: its metadata are all that tells what its logs are.
+/// A config copied from Kafka points at Kafka's log directory, whose metadata is the only record of what its logs are.
 #[test]
 fn folder_of_apache_kafka_is_refused_and_left_as_it_is() {
     let dir = temp_dir();

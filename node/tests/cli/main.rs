@@ -2,7 +2,7 @@
 
 #![expect(
     clippy::unwrap_used,
-    reason = "what these helpers cannot get is the failure of the test that asked"
+    reason = "an error in a helper should fail the calling test"
 )]
 
 mod access;
@@ -30,7 +30,7 @@ use seedlog_core::batch::BatchHeader;
 use seedlog_test_support::{broker::Process, paths::temp_dir};
 use tempfile::TempDir;
 
-/// `seedlog dev` on a free port and a fresh folder.
+/// `seedlog dev` on a free port and an empty directory.
 struct Broker {
     _process: Process,
     address: String,
@@ -69,14 +69,13 @@ impl Broker {
         );
     }
 
-    /// Runs a command that must fail; returns its code and what it complained about.
+    /// Runs a command that must fail; returns its exit status and standard error.
     fn fails(&self, line: &str, input: &[u8]) -> (i32, String) {
         let output = run(&self.address, line, input);
         (output.status.code().unwrap(), errors(&output))
     }
 }
 
-/// Prepares a command for the broker at an address.
 fn command(address: &str, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_seedlog"));
     command
@@ -88,7 +87,6 @@ fn command(address: &str, line: &str) -> Command {
     command
 }
 
-/// Runs a command to its end.
 fn run(address: &str, line: &str, input: &[u8]) -> Output {
     let mut process = command(address, line).spawn().unwrap();
     let mut stdin = process.stdin.take().unwrap();
@@ -243,7 +241,7 @@ fn nobody_answering_is_said_within_the_timeout() {
 fn silent_address_in_the_list_fails_no_command() {
     let broker = Broker::start();
     broker.ok("topic create t --partitions 1", b"");
-    // The system takes connections, and nobody ever answers on them.
+    // The kernel accepts connections, but no response is ever sent.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let silent = listener.local_addr().unwrap();
     let lists = [
@@ -256,7 +254,7 @@ fn silent_address_in_the_list_fails_no_command() {
         "produce -t t",
         "consume -t t --from-beginning -e",
     ];
-    // Each command draws whom it asks first.
+    // Each command picks its first bootstrap server at random.
     for list in lists.iter().cycle().take(4) {
         for line in lines {
             let output = run(list, &format!("{line} --timeout-ms 5000"), b"line\n");

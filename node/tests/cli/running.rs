@@ -1,4 +1,4 @@
-//! A command that runs beside the test.
+//! Runs a command in the background of a test.
 
 use std::{
     io::{BufRead as _, BufReader},

@@ -1,5 +1,5 @@
-//! A broker that reads no more than a test takes from it. It leads the one partition of a topic `t`, and never answers a Fetch, nor
-//! what only a controller can.
+//! Client backpressure and timeouts, against a mock broker that reads only as fast as the test receives its batches. It leads the
+//! one partition of topic `t`, and never responds to Fetch or to controller requests.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -31,7 +31,7 @@ use tokio::{net::TcpSocket, runtime};
 
 use crate::{command, errors, run};
 
-/// Makes a listener whose connections hold little that was not read.
+/// Binds a listener with small receive buffers.
 fn bind() -> io::Result<TcpListener> {
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let _entered = runtime.enter();
@@ -43,7 +43,7 @@ fn bind() -> io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Where it listens, and the batches that it gets. Until one is taken, nothing behind it is read.
+/// Returns the broker's address and its received batches. It reads no further until the test takes a batch.
 fn listen() -> (String, Receiver<Bytes>) {
     let listener = bind().unwrap();
     let at = listener.local_addr().unwrap();
@@ -144,7 +144,7 @@ fn cluster(at: SocketAddr) -> DescribeClusterResponseData {
     }
 }
 
-/// Much more than the command may hold.
+/// Far more than the command may buffer.
 const LINES: usize = 64_000;
 
 /// A line of a thousand bytes.
@@ -152,7 +152,7 @@ fn line(number: usize) -> String {
     format!("{number:0999}\n")
 }
 
-/// Writes lines to a command until it takes no more.
+/// Writes lines to a command until it stops reading.
 struct Writer {
     taken: Arc<AtomicUsize>,
     thread: JoinHandle<io::Result<()>>,
@@ -173,13 +173,13 @@ impl Writer {
         Self { taken, thread }
     }
 
-    /// Waits until no line was taken for a while; returns how many were.
+    /// Waits until the command stops reading; returns the number of lines written.
     fn await_stall(&self) -> usize {
         let mut held = 0;
         loop {
             thread::sleep(Duration::from_millis(500));
             let before = std::mem::replace(&mut held, self.taken.load(Ordering::Relaxed));
-            // More than a pipe holds of a command that has not begun to read.
+            // More than the pipe buffers before the command starts reading.
             if held > 1_000 && held == before {
                 return held;
             }
@@ -210,7 +210,7 @@ fn input_waits_for_a_broker_that_reads_slowly_and_all_of_it_arrives() {
 
 #[test]
 fn lines_that_the_broker_does_not_take_are_a_failure() {
-    // What the sockets buffer differs between systems: it is in what makes the command wait with its input.
+    // Socket buffer sizes vary between systems, so measure how much input makes the command block.
     let (address, _batches) = listen();
     let mut process = command(&address, "produce -t t --acks 0").spawn().unwrap();
     let writer = Writer::start(&mut process);
@@ -219,7 +219,7 @@ fn lines_that_the_broker_does_not_take_are_a_failure() {
     process.wait().unwrap();
     assert!(writer.thread.join().unwrap().is_err());
     let (address, _batches) = listen();
-    // A little less: all of it is taken, and the last of it cannot leave.
+    // With slightly less input, the command reads all of it but cannot send the last part.
     let input: String = (0..held.saturating_sub(500)).map(line).collect();
     // On a busy machine the second run may take less input, and then waits for the delivery timeout.
     let line = "produce -t t --acks 0 --timeout-ms 2000 --delivery-timeout-ms 10000";

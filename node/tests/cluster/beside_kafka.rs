@@ -45,7 +45,7 @@ pub(crate) const ALL: [(&str, Scenario); 8] = [
     ("bearer tokens", |it| both(it, bearer_tokens)),
 ];
 
-/// One of the two brokers.
+/// The broker under test: Kafka or Seedlog.
 pub(crate) struct Subject {
     kafka: Option<PathBuf>,
     pub(crate) directory: PathBuf,
@@ -207,7 +207,7 @@ fn large_group(subject: &Subject) -> String {
     "stable with 1.2 MB of subscriptions, also after a restart".to_owned()
 }
 
-/// A response that a byte limit or a quota has cut short must not wait for more.
+/// A response that is capped by a byte limit or a quota must not wait for more data.
 fn min_bytes(subject: &Subject) -> String {
     const WAIT_MS: i32 = 50_000;
     let site = subject.node("");

@@ -25,7 +25,7 @@ const SETTINGS: &str = "log.cleaner.backoff.ms=200\nproducer.id.expiration.ms=20
 struct Table {
     trio: Trio,
     applications: Applications,
-    /// The preferred leader, whose replica the scenario harms.
+    /// The preferred leader, whose replica becomes incomplete or stale.
     node: usize,
     data: PathBuf,
 }
@@ -69,7 +69,7 @@ impl Table {
         self.trio.await_in_sync();
     }
 
-    /// Gives the lead back to the harmed replica, and reads the topic.
+    /// Moves leadership back to the affected replica, and reads the topic.
     fn keys(&self) -> Vec<String> {
         let request = m::ElectLeadersRequestData::default()
             .with_topic_partitions(None)
@@ -219,7 +219,7 @@ pub(crate) fn reassigned(setting: &Setting) -> String {
     table.return_and_verify()
 }
 
-/// Compaction replaces a value with a newer one, which an unclean election then gives up.
+/// Compaction replaces a value with a newer one, which an unclean election then truncates.
 pub(crate) fn truncated(setting: &Setting) -> String {
     let configs = [
         ("max.compaction.lag.ms", "500"),

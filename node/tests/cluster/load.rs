@@ -1,6 +1,6 @@
-//! Producers with acks=all, one for each partition, that look for the leader again whenever they lose it.
+//! Background load: one acks=all producer per partition, which follows leader changes.
 //!
-//! What was not answered is not sent again: a record is there once or not at all, and no record may be there twice.
+//! A request without a response is not retried, so no record may appear twice.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -20,13 +20,13 @@ use crate::{
 
 const IN_FLIGHT: usize = 5;
 
-/// How long a producer waits for an answer before it looks whether somebody else leads.
+/// How long a producer waits for a response before checking for a new leader.
 const PATIENCE: Duration = Duration::from_millis(250);
 
-/// What was acknowledged: by partition and base offset, the ids of a batch's records.
+/// The record ids of acknowledged batches, by partition and base offset.
 pub(crate) type Acknowledged = BTreeMap<i32, BTreeMap<i64, Vec<u64>>>;
 
-/// What one producer was told.
+/// The results of one producer.
 #[derive(Debug, Default)]
 struct Told {
     partition: i32,
@@ -36,7 +36,6 @@ struct Told {
     lost: u64,
 }
 
-/// Running producers.
 #[derive(Debug)]
 pub(crate) struct Load {
     stop: Arc<AtomicBool>,
@@ -45,21 +44,21 @@ pub(crate) struct Load {
     begun: Instant,
 }
 
-/// What all producers of a load were told.
+/// The combined results of all producers.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// How many batches were acknowledged.
     pub(crate) batches: usize,
     /// The longest time for which a partition acknowledged nothing.
     pub(crate) gap: Duration,
-    /// How many batches were refused, by error code.
+    /// The number of rejected batches, by error code.
     pub(crate) refused: BTreeMap<i16, u64>,
-    /// How many were never answered.
+    /// The number of batches without a response.
     pub(crate) lost: u64,
 }
 
 impl Load {
-    /// Begins; `round` makes the ids of its records others than those of any other round.
+    /// Starts the producers. `round` makes record ids unique across rounds.
     pub(crate) fn begin(addresses: &Addresses, round: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut answers = Vec::new();
@@ -67,7 +66,7 @@ impl Load {
         for partition in 0..PARTITIONS {
             let count = Arc::new(AtomicU64::new(0));
             answers.push(Arc::clone(&count));
-            let number = round << 8 | u64::try_from(partition).expect("few partitions");
+            let number = round << 8 | u64::try_from(partition).expect("the partition count fits");
             let mut producer = Producer {
                 addresses: addresses.clone(),
                 number,
@@ -93,7 +92,7 @@ impl Load {
         }
     }
 
-    /// Waits until every partition has acknowledged so many more batches.
+    /// Waits until every partition has acknowledged `more` further batches.
     pub(crate) fn await_answers(&self, more: u64) {
         let counts = || {
             self.answers
@@ -112,7 +111,7 @@ impl Load {
         }
     }
 
-    /// Ends the producers, and notes what they were promised.
+    /// Stops the producers and adds their batches to `acknowledged`.
     pub(crate) fn end(self, acknowledged: &mut Acknowledged) -> Outcome {
         self.stop.store(true, Ordering::Release);
         let ended = Instant::now();
@@ -165,16 +164,16 @@ impl Producer {
                 continue;
             };
             let mut pending = VecDeque::new();
-            // Whatever ends it: what was not answered is unknown for ever.
+            // However the connection ends, the outcome of pending requests stays unknown.
             let _ended = self.produce_to(leader, &mut pending);
-            self.told.lost += u64::try_from(pending.len()).expect("few batches");
+            self.told.lost += u64::try_from(pending.len()).expect("the batch count fits");
         }
     }
 
-    /// Asks some node, another than `but`, who leads.
+    /// Looks up the leader at any node except `but`.
     fn find_leader(&mut self, but: Option<usize>) -> Option<usize> {
-        let count = u64::try_from(self.addresses.len()).expect("few nodes");
-        let at = usize::try_from(self.dice.roll() % count).expect("few nodes");
+        let count = u64::try_from(self.addresses.len()).expect("the node count fits");
+        let at = usize::try_from(self.dice.roll() % count).expect("the node count fits");
         if Some(at + 1) == but {
             return None;
         }
@@ -212,9 +211,9 @@ impl Producer {
             }
             let (answered, body) = connection.receive()?;
             let (sent, ids) = pending.pop_front().expect("requests are in flight");
-            assert_eq!(answered, sent, "answers keep the order of requests");
+            assert_eq!(answered, sent, "responses are in request order");
             let [answer] = raw::produced(&body)[..] else {
-                panic!("one partition was asked for");
+                panic!("the request had one partition");
             };
             if answer.error == 0 {
                 self.told.batches.push((answer.base_offset, ids));
@@ -248,7 +247,7 @@ impl Producer {
 /// Errors after which the leader is still the leader: NOT_ENOUGH_REPLICAS, NOT_ENOUGH_REPLICAS_AFTER_APPEND, REQUEST_TIMED_OUT.
 const STAY: [i16; 3] = [19, 20, 7];
 
-/// The record that belongs to an id: the id and up to half a kilobyte that follows from it.
+/// Returns a record's value: its id and up to half a kilobyte derived from it.
 fn value(id: u64) -> Vec<u8> {
     let mut dice = Dice(id);
     let size = dice.roll() % 500;
@@ -257,14 +256,14 @@ fn value(id: u64) -> Vec<u8> {
     value
 }
 
-/// The id of a record, whose content must be the one that belongs to it.
+/// Returns a record's id after verifying its content.
 pub(crate) fn checked_id(found: &[u8]) -> u64 {
     let id = u64::from_be_bytes(found[..8].try_into().expect("eight bytes"));
     assert!(found == value(id), "record {id:x} was changed");
     id
 }
 
-/// Numbers that look like chance, the same for a seed.
+/// A seeded pseudorandom generator.
 #[derive(Debug)]
 pub(crate) struct Dice(pub(crate) u64);
 

@@ -1,12 +1,12 @@
-//! Three processes, replication factor 3, two in sync, acks=all: kills, frozen brokers, cut links and restarts under load.
-//! Nothing that was acknowledged may be missing or changed, no record may be there twice, and in the end the three copies of
-//! every log are compared byte for byte.
+//! Tests three processes under load with kills, pauses, network partitions and restarts, at replication factor 3,
+//! `min.insync.replicas=2` and acks=all. No acknowledged record may be lost or changed, no record may be duplicated, and the
+//! replicas of every log must end up identical.
 //!
-//! Run it with `cargo test --test cluster`. After `--`: words that the names of scenarios must contain,
-//! `--session-timeout=MS` for another `broker.session.timeout.ms` than the default, `--seed=N`. `SEEDLOG_BIN` names another
-//! binary than the one just built. Each scenario prints the longest time for which a partition acknowledged nothing.
-//! `--upgrade` runs the upgrade scenarios instead, from the release that `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL,
-//! `--corruption` those of corrupt files, and `--beside-kafka` those that run on Apache Kafka too.
+//! Run it with `cargo test --test cluster`. After `--`: scenario name filters, `--session-timeout=MS` to set
+//! `broker.session.timeout.ms`, `--seed=N`. `SEEDLOG_BIN` overrides the binary under test. Each scenario prints the longest time
+//! for which a partition acknowledged nothing. `--upgrade` runs the upgrade scenarios instead, from the release that
+//! `SEEDLOG_OLD_BIN` names. `--security` runs those of TLS and SASL, `--corruption` those of corrupt files, and `--beside-kafka`
+//! those that run on Apache Kafka too.
 
 mod acls;
 mod beside_kafka;
@@ -43,7 +43,6 @@ use std::{
 
 use seedlog_test_support::{links, raw, trio};
 
-/// What the command line asks for.
 struct Arguments {
     session_timeout_ms: u64,
     seed: u64,
@@ -78,7 +77,7 @@ fn main() -> ExitCode {
             session_timeout_ms,
             seed,
         };
-        // A scenario that does not hold ends the process, so that its folder can be looked at as it is.
+        // A failing scenario ends the process, which leaves its directory intact for inspection.
         let said = scenario(&setting);
         println!("ok {name}: {said} ({:.1} s)", from.elapsed().as_secs_f32());
         passed += 1;

@@ -1,4 +1,4 @@
-//! What an operator sees of a node: `cluster status`, its log and its HTTP listener.
+//! Reads a node's state as an operator would: from `cluster status`, its log and its HTTP listener.
 
 use std::{
     fs,

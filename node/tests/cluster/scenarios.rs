@@ -1,4 +1,4 @@
-//! What is done to the three nodes.
+//! The scenario list, and the basic scenarios: kills, restarts, pauses and network partitions.
 
 use std::{
     path::PathBuf,
@@ -28,7 +28,7 @@ impl Setting {
     }
 }
 
-/// Runs to its end or fails; says what was seen.
+/// Panics on failure; otherwise returns a summary.
 pub(crate) type Scenario = fn(&Setting) -> String;
 
 pub(crate) const ALL: [(&str, Scenario); 46] = [
@@ -164,7 +164,7 @@ pub(crate) const ALL: [(&str, Scenario); 46] = [
     ("streams word count", streams::word_count),
 ];
 
-/// Three nodes with a load, and all that they have promised.
+/// Three nodes under load, and the records that they have acknowledged.
 pub(crate) struct Run {
     pub(crate) trio: Trio,
     acknowledged: Acknowledged,
@@ -192,7 +192,7 @@ impl Run {
         }
     }
 
-    /// Does something under load, and checks everything once all replicas are in sync again.
+    /// Runs `act` under load, and verifies the records once the ISR is full again.
     pub(crate) fn round(&mut self, what: &str, act: impl FnOnce(&mut Trio, &Load)) {
         self.round += 1;
         let load = Load::begin(&self.trio.addresses(), self.round);
@@ -237,7 +237,7 @@ impl Run {
     }
 }
 
-/// One node after the other ends in good order and comes back, without a pause in between.
+/// Restarts each node cleanly, with no pause between nodes.
 fn rolling_restart(setting: &Setting) -> String {
     let mut run = Run::begin(setting, None);
     for round in 1..=2 {
@@ -298,7 +298,7 @@ fn all_killed(setting: &Setting) -> String {
     run.end()
 }
 
-/// A leader sleeps through its session, the lag that replicas are allowed, and every request's timeout.
+/// Pauses a leader for longer than its session, the replica lag limit and every request timeout.
 fn frozen(setting: &Setting) -> String {
     let mut run = Run::begin(setting, None);
     run.round("a leader frozen for 40 s", |trio, load| {
@@ -307,13 +307,13 @@ fn frozen(setting: &Setting) -> String {
         thread::sleep(Duration::from_secs(40));
         load.await_answers(20);
         trio.resume(leader);
-        // It believes to lead until it is told otherwise.
+        // The resumed node acts as leader until it learns of the new one.
         load.await_answers(50);
     });
     run.end()
 }
 
-/// Every way in turn, in an order that the seed chooses; each for longer than a session.
+/// Blocks each direction of each link in turn, in seeded order, for longer than a session.
 fn cut_one_way(setting: &Setting) -> String {
     let links = Links::default();
     let mut run = Run::begin(setting, Some(&links));

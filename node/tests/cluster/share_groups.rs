@@ -57,7 +57,7 @@ enum Victim {
     GroupCoordinator,
 }
 
-/// What the consumers have reported about one record. Times are microseconds since the Unix epoch.
+/// The consumers' reports about one record. Times are microseconds since the Unix epoch.
 #[derive(Debug, Default)]
 struct Record {
     /// When each poll that delivered it began.

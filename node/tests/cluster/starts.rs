@@ -1,4 +1,4 @@
-//! A start harms nothing that it finds in the log directory, and never bootstraps a second cluster.
+//! Startup preserves foreign files in the log directory, and never bootstraps a second cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,4 +1,4 @@
-//! What must hold after every scenario.
+//! The checks that run after every scenario.
 
 use std::collections::HashSet;
 
@@ -8,8 +8,8 @@ use crate::{
     trio::{PARTITIONS, TOPIC, Trio},
 };
 
-/// Reads everything from the leaders: offsets without gaps, each acknowledged batch in its place with its content, nothing
-/// twice, nothing that nobody sent. Returns how many records there are.
+/// Reads all records from the leaders and returns their count. Checks for contiguous offsets, each acknowledged batch unchanged at
+/// its offset, and no duplicate or phantom records.
 pub(crate) fn contents(trio: &Trio, acknowledged: &Acknowledged) -> usize {
     let mut seen = HashSet::new();
     for partition in 0..PARTITIONS {
@@ -49,7 +49,7 @@ pub(crate) fn contents(trio: &Trio, acknowledged: &Acknowledged) -> usize {
     seen.len()
 }
 
-/// Stops all nodes in good order and compares the three copies of each log, byte for byte.
+/// Shuts down all nodes cleanly and compares the three replicas of each log, byte for byte.
 pub(crate) fn copies(trio: &mut Trio) {
     for id in 1..=3 {
         let status = trio.stop(id);
@@ -63,7 +63,7 @@ pub(crate) fn copies(trio: &mut Trio) {
             let differs = first.iter().zip(&other).position(|(a, b)| a != b);
             assert!(
                 first == other,
-                "the copies of partition {partition} on the nodes 1 and {id} differ: {} and {} bytes, from byte {differs:?}",
+                "the replicas of partition {partition} on nodes 1 and {id} differ: {} and {} bytes, from byte {differs:?}",
                 first.len(),
                 other.len()
             );

@@ -1,4 +1,4 @@
-//! Record batches for requests, good ones and precisely broken ones, and a readable view of those in answers.
+//! Builds valid and deliberately malformed record batches, and renders fetched batches as JSON.
 
 use std::io::Write as _;
 
@@ -15,7 +15,6 @@ pub(crate) enum Compression {
     Zstd = 4,
 }
 
-/// A record before it is written into a batch.
 #[derive(Debug, Clone)]
 pub(crate) struct Record {
     pub(crate) offset_delta: i32,
@@ -25,7 +24,7 @@ pub(crate) struct Record {
     pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-/// A record batch of version 2. What is not overridden is derived, so that the batch is valid.
+/// A v2 record batch. Fields that are not overridden get valid values.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) base_offset: i64,
@@ -53,8 +52,8 @@ impl Batch {
     /// A batch of one record for each value, one millisecond apart from `EPOCH_MS` on.
     pub(crate) fn of(values: &[&str]) -> Self {
         let record = |(i, value): (usize, &&str)| Record {
-            offset_delta: i32::try_from(i).expect("few records"),
-            timestamp_delta: i64::try_from(i).expect("few records"),
+            offset_delta: i32::try_from(i).expect("the record count fits"),
+            timestamp_delta: i64::try_from(i).expect("the record count fits"),
             key: None,
             value: Some(value.as_bytes().to_vec()),
             headers: Vec::new(),
@@ -78,32 +77,27 @@ impl Batch {
         }
     }
 
-    /// A batch of `count` small records.
     pub(crate) fn with_records(count: usize) -> Self {
         let values: Vec<String> = (0..count).map(|i| format!("value-{i}")).collect();
         Self::of(&values.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
-    /// Starts the timestamps at another moment.
     pub(crate) fn at(mut self, base_timestamp: i64) -> Self {
         self.base_timestamp = base_timestamp;
         self
     }
 
-    /// Compresses the records.
     pub(crate) fn compressed(mut self, compression: Compression) -> Self {
         self.payload = Some(compress(compression, &self.encoded_records()));
         self.attributes |= compression as i16;
         self
     }
 
-    /// Changes any field.
     pub(crate) fn with(mut self, change: impl FnOnce(&mut Self)) -> Self {
         change(&mut self);
         self
     }
 
-    /// The batch's bytes.
     pub(crate) fn bytes(&self) -> Vec<u8> {
         let last = self.records.last().map_or(-1, |record| record.offset_delta);
         let max = self
@@ -112,7 +106,7 @@ impl Batch {
             .map(|record| record.timestamp_delta)
             .max()
             .unwrap_or_default();
-        let count = i32::try_from(self.records.len()).expect("few records");
+        let count = i32::try_from(self.records.len()).expect("the record count fits");
         let payload = self
             .payload
             .clone()
@@ -227,7 +221,7 @@ pub(crate) fn compress(compression: Compression, bytes: &[u8]) -> Vec<u8> {
     }
 }
 
-/// A readable form of a `records` field: each batch's header and body, and what is left at the end.
+/// Renders a `records` field: each batch's header and body, and any trailing bytes.
 pub(crate) fn view(records: &[u8]) -> Value {
     let mut batches = Vec::new();
     let mut rest = records;

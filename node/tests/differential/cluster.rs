@@ -13,7 +13,7 @@ use crate::{
     raw::Connection,
 };
 
-/// What every node gets: what makes the defaults of the two equal. The cases' fixed timestamps are past retention, so its check never runs.
+/// Aligns the defaults of Kafka and Seedlog. The cases' fixed timestamps are past retention, so its check never runs.
 const SETTINGS: &str = "\
 process.roles=broker,controller
 controller.listener.names=CONTROLLER
@@ -37,8 +37,8 @@ num.partitions=2
 auto.create.topics.enable=true
 ";
 
-/// What nodes get that have others beside them: nothing changes because time passes, only because a case does something.
-/// Brokers are told to stop and never killed, so nobody has to wait for the end of their sessions.
+/// Multi-node settings under which only a case changes state, never a timer. Brokers are stopped cleanly and never killed, so no
+/// case waits for a session to expire.
 const SETTINGS_OF_SEVERAL: &str = "\
 inter.broker.listener.name=INSIDE
 auto.leader.rebalance.enable=false
@@ -49,25 +49,23 @@ controller.quorum.fetch.timeout.ms=15000
 replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector
 ";
 
-/// Settings for Kafka alone: less memory for what no case uses.
+/// Reduces Kafka's memory for a feature that no case uses.
 const KAFKA_SETTINGS: &str = "log.cleaner.dedupe.buffer.size=4194304\n";
 
 /// How long nodes may take to start and to find each other.
 const PATIENCE: Duration = Duration::from_secs(180);
 
-/// What a cluster consists of.
 #[derive(Debug, Clone)]
 pub(crate) enum Software {
-    /// Apache Kafka, from the folder that `.ci/kafka-jars` fills.
+    /// Apache Kafka, from the directory of `.ci/kafka-jars`.
     Kafka(PathBuf),
     Seedlog,
 }
 
-/// For whom a listener is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Listener {
     Clients,
-    /// Only where there are several nodes.
+    /// The inter-broker listener; only in multi-node clusters.
     Brokers,
     Controllers,
 }
@@ -85,13 +83,13 @@ struct Node {
     clients: SocketAddr,
     brokers: SocketAddr,
     controllers: SocketAddr,
-    /// How it is started, unless somebody else did that.
+    /// `None` for an externally started broker.
     started_by: Option<(Software, Site)>,
     process: Option<Process>,
 }
 
 impl Cluster {
-    /// Starts nodes on fresh folders, all at once, and waits until each knows all.
+    /// Starts nodes concurrently on empty directories, and waits until each lists all brokers.
     pub(crate) fn start(
         name: &str,
         software: &Software,
@@ -174,7 +172,7 @@ impl Cluster {
         }
     }
 
-    /// A broker that somebody else started.
+    /// Wraps an externally started broker.
     pub(crate) fn running(name: &str, address: SocketAddr) -> Self {
         let node = Node {
             clients: address,
@@ -190,7 +188,6 @@ impl Cluster {
         }
     }
 
-    /// What reports call it.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
@@ -200,7 +197,6 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// Where a node listens.
     pub(crate) fn address(&self, id: usize, listener: Listener) -> SocketAddr {
         let node = &self.nodes[id - 1];
         match listener {
@@ -219,7 +215,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Names a node whose process ended without being asked to.
+    /// Returns a node whose process exited unexpectedly.
     pub(crate) fn lost(&mut self) -> Option<usize> {
         let mut nodes = (1..).zip(&mut self.nodes);
         nodes.find_map(|(id, node)| {
@@ -230,7 +226,7 @@ impl Cluster {
 
     /// Starts nodes again, and waits until all that run know each other.
     pub(crate) fn launch(&mut self, ids: &[usize]) {
-        // Side by side: Kafka formats its folder first, and takes seconds for each of the two.
+        // In parallel, because Kafka takes seconds to format its directory and seconds more to start.
         thread::scope(|scope| {
             for (id, node) in (1..).zip(&mut self.nodes) {
                 if ids.contains(&id) {
@@ -253,7 +249,7 @@ impl Cluster {
         }
     }
 
-    /// Asks a node to end, and waits for that.
+    /// Shuts a node down cleanly and waits for its exit.
     pub(crate) fn stop(&mut self, id: usize) {
         let process = self.nodes[id - 1].process.take();
         process.expect("the node runs").stop();
@@ -270,7 +266,7 @@ impl Node {
         };
     }
 
-    /// Whether it serves, and knows so many brokers that do.
+    /// Whether the node responds and lists this many live brokers.
     fn knows(&self, brokers: usize) -> bool {
         Connection::open(self.clients)
             .and_then(|mut connection| connection.brokers())

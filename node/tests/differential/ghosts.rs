@@ -1,7 +1,7 @@
-//! Brokers as the controller knows them, made to come and go by the heartbeats that a case sends for them. So every change of a
-//! leader or of an in-sync set has a request for its cause, and takes no session that must end first.
+//! Fences and unfences brokers by sending heartbeats on their behalf, so that every leader or ISR change is caused by a request
+//! and needs no session timeout.
 //!
-//! A *ghost* is a broker without a process: it is registered, and in sync with what the case fetches for it.
+//! A fake broker has no process: the case registers it and sends its fetches.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,6 @@ use crate::{cases::fetch_body, run::Run};
 
 const STALE_BROKER_EPOCH: i16 = 77;
 
-/// A broker without a process that a case registered.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ghost {
     id: i32,
@@ -19,7 +18,7 @@ pub(crate) struct Ghost {
     serves: bool,
 }
 
-/// A registration of a broker that does not exist; the incarnation tells two of one id apart.
+/// A fake broker's registration. `incarnation` distinguishes registrations with the same id.
 pub(crate) fn registration(cluster_id: &Value, id: i32, incarnation: u8) -> Value {
     let features = [
         "metadata.version",
@@ -44,7 +43,7 @@ pub(crate) fn registration(cluster_id: &Value, id: i32, incarnation: u8) -> Valu
     })
 }
 
-/// A heartbeat of a broker that has read all there is.
+/// The heartbeat of a broker that has caught up with the metadata log.
 pub(crate) fn heartbeat(id: i32, epoch: i64, want_fence: bool) -> Value {
     json!({ "brokerId": id, "brokerEpoch": epoch, "currentMetadataOffset": i64::MAX, "wantFence": want_fence })
 }
@@ -66,7 +65,7 @@ pub(crate) fn follower_fetch(
     body
 }
 
-/// The ids of the brokers that an answer to a Metadata request lists.
+/// The broker ids in a Metadata response.
 pub(crate) fn brokers(metadata: &Value) -> BTreeSet<i64> {
     let listed = metadata["brokers"].as_array().into_iter().flatten();
     listed
@@ -79,13 +78,13 @@ impl Run<'_> {
         self.quietly("Metadata", 10, json!({ "topics": [] }))["clusterId"].clone()
     }
 
-    /// Set-up: registers a ghost and lets it serve. Gives its epoch; it is fenced again when the case ends.
+    /// Set-up: registers and unfences a fake broker, and returns its epoch. It is fenced when the case ends.
     pub(crate) fn enlist(&mut self, id: i32) -> i64 {
         let cluster_id = self.at(1).cluster_id();
         self.enlist_as(id, registration(&cluster_id, id, 0))
     }
 
-    /// Set-up: like `enlist`, with a registration of the case's own.
+    /// Set-up: like `enlist`, with a custom registration.
     pub(crate) fn enlist_as(&mut self, id: i32, body: Value) -> i64 {
         let answer = self.at_controller(1).quietly("BrokerRegistration", 4, body);
         let epoch = answer["brokerEpoch"].as_i64().unwrap_or(-1);
@@ -101,7 +100,7 @@ impl Run<'_> {
         epoch
     }
 
-    /// A heartbeat for a ghost that lets it serve or takes it out of service; returns when all nodes know.
+    /// Fences or unfences a fake broker, and waits until all nodes have seen the change.
     pub(crate) fn beat(&mut self, id: i32, epoch: i64, want_fence: bool) {
         let body = heartbeat(id, epoch, want_fence);
         let answer = self.at_controller(1).quietly("BrokerHeartbeat", 1, body);
@@ -113,7 +112,7 @@ impl Run<'_> {
         self.await_brokers();
     }
 
-    /// The ids of the brokers that serve by now: all that run, and the ghosts that are not fenced.
+    /// The ids of the live brokers: running nodes and unfenced fake brokers.
     pub(crate) fn serving(&self) -> BTreeSet<i64> {
         let nodes = self
             .cluster
@@ -126,7 +125,7 @@ impl Run<'_> {
             .collect()
     }
 
-    /// Takes the ghosts of the case out of service.
+    /// Fences the case's fake brokers.
     pub(crate) fn dismiss_ghosts(&mut self) {
         for ghost in self.ghosts.clone() {
             if ghost.serves {
@@ -135,7 +134,7 @@ impl Run<'_> {
         }
     }
 
-    /// Set-up: waits until every node knows which brokers serve.
+    /// Set-up: waits until every node lists the live brokers.
     pub(crate) fn await_brokers(&mut self) {
         let none = json!({ "topics": [] });
         let serving = self.serving();
@@ -146,10 +145,10 @@ impl Run<'_> {
         self.at(1);
     }
 
-    /// Set-up: a broker loses the lead of all that others can lead, as if its session had ended. Its own next heartbeat brings
-    /// it back, as a follower.
+    /// Set-up: fences a broker as if its session had expired, which moves its leaderships where possible. Its own next heartbeat
+    /// brings it back as a follower.
     pub(crate) fn depose(&mut self, node: i32) {
-        // Only the broker itself is told its epoch: where its registration stands in the metadata log.
+        // Only the broker knows its epoch, the offset of its registration in the metadata log, so try each.
         for epoch in 0.. {
             let body = heartbeat(node, epoch, true);
             let answer = self.at_controller(1).quietly("BrokerHeartbeat", 1, body);

@@ -1,4 +1,4 @@
-//! The table of accepted differences: each with its reason, none that no longer differs.
+//! The table of accepted differences from Kafka. Each entry needs a reason and must still occur.
 
 use std::{cell::Cell, fs, path::Path};
 
@@ -60,7 +60,7 @@ impl KnownDifferences {
         Ok(Self { entries })
     }
 
-    /// Whether a difference stands in the table.
+    /// Whether the table lists a difference.
     pub(crate) fn excuses(&self, case: &str, difference: &Difference) -> bool {
         let fits = |entry: &&Entry| {
             matches(&entry.case, case)
@@ -76,7 +76,7 @@ impl KnownDifferences {
         excused
     }
 
-    /// Lines that excused nothing, as text.
+    /// Returns the entries that matched no difference.
     pub(crate) fn stale(&self) -> Vec<String> {
         let unused = self.entries.iter().filter(|entry| entry.used.get() == 0);
         unused
@@ -89,7 +89,7 @@ impl KnownDifferences {
             .collect()
     }
 
-    /// Every line with the number of differences it excused.
+    /// Returns every entry with its number of matches.
     pub(crate) fn usage(&self) -> Vec<String> {
         self.entries
             .iter()

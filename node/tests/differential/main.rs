@@ -1,12 +1,11 @@
-//! The differential suite: Apache Kafka and Seedlog get the same raw requests, and their normalised answers must be
-//! equal, but for the differences that are listed with their reasons.
+//! The differential suite: Apache Kafka and Seedlog get the same raw requests, and their normalised responses must be equal,
+//! except for the listed known differences.
 //!
-//! Run it with `cargo test --test differential`. It needs a Java runtime and Maven (which fetches Kafka once).
-//! After `--`: `--cluster` compares three nodes of each instead of one, with cases of their own; `--separate` gives the one
-//! broker a separate controller; words that case names must
-//! contain; `--list`; `--show` prints what the first cluster said; `--against-kafka` compares Kafka with itself, which shows
-//! that normalising is stable; `--kafka HOST:PORT` and `--seedlog HOST:PORT` use brokers that already run. `SEEDLOG_BIN`
-//! names another binary than the one just built.
+//! Run it with `cargo test --test differential`. It needs a Java runtime and Maven (which fetches Kafka once). After `--`:
+//! `--cluster` compares three nodes of each instead of one, with cases of their own; `--separate` gives the one broker a separate
+//! controller; case name filters; `--list`; `--show` prints the first cluster's responses; `--against-kafka` compares Kafka with
+//! itself, which shows that normalising is stable; `--kafka HOST:PORT` and `--seedlog HOST:PORT` use running brokers.
+//! `SEEDLOG_BIN` overrides the binary under test.
 
 mod batch;
 mod cases;
@@ -148,7 +147,7 @@ fn compare_all(options: &Options) -> Result<bool, String> {
     }
     let well = report.finish(&stale);
     if well {
-        // Kept otherwise: the brokers' logs may explain a difference.
+        // After a failure the directory stays, as the brokers' logs may explain a difference.
         let _left_over = std::fs::remove_dir_all(work_folder());
     }
     Ok(well)
@@ -162,7 +161,7 @@ fn run_in_order(
     mut judge: impl FnMut(&Case, [Vec<Value>; 2]),
 ) -> Result<(), String> {
     for (number, case) in cases.iter().enumerate() {
-        // Side by side, because many cases wait most of the time.
+        // In parallel, because many cases mostly wait.
         let transcripts = thread::scope(|scope| {
             let first = scope.spawn(|| transcript(schemas, &mut left, case, number, 'a'));
             let second = transcript(schemas, &mut right, case, number, 'b');

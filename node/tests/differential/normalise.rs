@@ -1,5 +1,5 @@
-//! Makes answers of two brokers comparable: what may differ (ids, addresses, the wall clock, orders that Kafka
-//! leaves open) becomes a placeholder or is sorted; everything else stays exactly as it came.
+//! Makes two brokers' responses comparable: replaces ids, addresses and wall clock times with placeholders, and sorts lists whose
+//! order Kafka leaves unspecified. Everything else is unchanged.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
 
 const ZERO_ID: &str = "00000000-0000-0000-0000-000000000000";
 
-/// The APIs in whose answers the state of the quorum stands, which no two have alike.
+/// The APIs whose responses include quorum state, which differs between any two clusters.
 const ABOUT_THE_QUORUM: [&str; 5] = [
     "BeginQuorumEpoch",
     "DescribeQuorum",
@@ -25,7 +25,7 @@ const ABOUT_THE_QUORUM: [&str; 5] = [
 /// The id of `__cluster_metadata`.
 pub(crate) const METADATA_ID: &str = "00000000-0000-0000-0000-000000000001";
 
-/// The fields by which the elements of a list are told apart, in order of preference.
+/// The fields that identify a list element, in order of preference.
 const KEYS: [&str; 16] = [
     "resourceName",
     "topic",
@@ -45,13 +45,13 @@ const KEYS: [&str; 16] = [
     "producerId",
 ];
 
-/// Lists whose order is part of the answer.
+/// Lists whose order is significant.
 const ORDERED: [&str; 2] = ["records", "synonyms"];
 
 /// Lists of plain values that Kafka takes from hash sets.
 const SETS: [&str; 2] = ["partitions", "subscribedTopicNames"];
 
-/// What stands for what in the answers to one case.
+/// The placeholders used in one case's responses.
 #[derive(Debug)]
 pub(crate) struct Names {
     prefix: String,
@@ -60,7 +60,7 @@ pub(crate) struct Names {
     ids: BTreeMap<String, String>,
     /// The random parts of member ids, in order of appearance.
     members: Vec<String>,
-    /// An epoch of the quorum, from which those in answers are counted.
+    /// Quorum epochs in responses are recorded relative to this one.
     pub(crate) quorum_epoch: Option<i64>,
 }
 
@@ -80,7 +80,7 @@ impl Names {
         &self.prefix
     }
 
-    /// Remembers the ids of topics and members that an answer names.
+    /// Remembers the topic and member ids in a response.
     pub(crate) fn learn(&mut self, answer: &Value) {
         match answer {
             Value::Array(items) => items.iter().for_each(|item| self.learn(item)),
@@ -103,7 +103,6 @@ impl Names {
         }
     }
 
-    /// The comparable form of an answer to `request`.
     pub(crate) fn normalise(&mut self, api: &str, request: &Value, mut answer: Value) -> Value {
         self.learn(&answer);
         if api == "Metadata"
@@ -216,7 +215,7 @@ fn random_part(member: &str) -> Option<&str> {
     }
 }
 
-/// What stands for the port of each listener.
+/// The placeholder of each listener's port.
 fn ports(cluster: &Cluster) -> BTreeMap<i64, String> {
     let named = (1..=cluster.size()).flat_map(|id| {
         [
@@ -232,8 +231,7 @@ fn ports(cluster: &Cluster) -> BTreeMap<i64, String> {
     named.collect()
 }
 
-/// How far a quorum is, and when it heard of whom, is each cluster's own; only what is unknown stays, and how epochs follow
-/// each other where the first is known.
+/// Masks quorum offsets and timestamps, which differ between clusters. Keeps "unknown" values, and epochs relative to `first`.
 fn hide_progress(answer: &mut Value, first: Option<i64>) {
     const OWN: [&str; 7] = [
         "endOffset",
@@ -304,7 +302,7 @@ fn mentions(request: &Value, text: &str) -> bool {
     }
 }
 
-/// A list of structures as a map by what tells them apart, so that its order does not matter.
+/// Converts a list of structures to a map by their identifying field, so that order does not matter.
 fn keyed(items: Vec<Value>) -> Value {
     let Some(key) = KEYS
         .into_iter()
@@ -334,7 +332,7 @@ fn keyed(items: Vec<Value>) -> Value {
     map.into()
 }
 
-/// Two entries for one topic as one, if they have no partition in common: how partitions are grouped is left open.
+/// Merges two entries of one topic with disjoint partitions, since the grouping of partitions is unspecified.
 fn merged(first: &Value, second: &Value) -> Option<Value> {
     let field = ["partitions", "partitionResponses"]
         .into_iter()
@@ -356,18 +354,17 @@ fn usable(key: &Value) -> bool {
     key.is_string() || key.is_number()
 }
 
-/// One place where two transcripts are unlike.
+/// One mismatch between two transcripts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Difference {
-    /// Where: the step's number and name, then the path in the answer.
+    /// The step's number and name, then the path in the response.
     pub(crate) path: String,
-    /// What the first broker said there.
+    /// The first broker's value.
     pub(crate) left: String,
-    /// What the second broker said there.
+    /// The second broker's value.
     pub(crate) right: String,
 }
 
-/// All places where two values are unlike.
 pub(crate) fn differences(left: &[Value], right: &[Value]) -> Vec<Difference> {
     let mut found = Vec::new();
     let absent = json!({ "step": "absent" });

@@ -1,4 +1,4 @@
-//! One line for each case, the differences beneath, and the counts at the end.
+//! Prints each case's result and differences, and the totals.
 
 use std::collections::BTreeMap;
 
@@ -6,10 +6,9 @@ use serde_json::Value;
 
 use crate::{cases::Case, normalise::Difference};
 
-/// Long values are cut in the report; the comparison sees all of them.
+/// Longer values are truncated in the report, but compared in full.
 const SHOWN: usize = 300;
 
-/// What has been compared so far.
 #[derive(Debug)]
 pub(crate) struct Report {
     left: String,
@@ -34,7 +33,6 @@ impl Report {
         }
     }
 
-    /// Prints a transcript.
     pub(crate) fn show(&self, case: &Case, transcript: &[Value]) {
         println!("{} to {}:", self.left, case.name);
         for step in transcript {
@@ -83,7 +81,7 @@ impl Report {
         lines.iter().for_each(|line| println!("{line}"));
     }
 
-    /// Prints the summary; true if all is well.
+    /// Prints the summary; returns whether the suite passed.
     pub(crate) fn finish(self, stale: &[String]) -> bool {
         println!("\ncases by API and version:");
         for (api, versions) in &self.counts {

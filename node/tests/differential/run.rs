@@ -1,4 +1,4 @@
-//! One case against one cluster: sends requests, keeps a normalised transcript of what came back.
+//! Runs one case against one cluster: sends requests and records a normalised transcript of the responses.
 
 use std::{
     net::SocketAddr,
@@ -17,28 +17,26 @@ use crate::{
     wire,
 };
 
-/// How long an answer may take at all.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long an answer may take to a request that may get none.
+/// The timeout of a request that may get no response.
 const PATIENCE_FOR_ODDITIES: Duration = Duration::from_secs(3);
 /// How long a broker is watched before it counts as silent.
 const SILENCE: Duration = Duration::from_secs(2);
 /// How long set-up waits for a change to reach the broker's own view.
 const PROPAGATION: Duration = Duration::from_secs(30);
 
-/// A case in progress.
 pub(crate) struct Run<'a> {
     schemas: &'a Schemas,
     pub(crate) cluster: &'a mut Cluster,
-    /// The node that requests go to, and which of its listeners.
+    /// The node and listener that requests go to.
     at: (usize, Listener),
     pub(crate) names: Names,
     pub(crate) ghosts: Vec<Ghost>,
-    /// How long a state is waited for.
+    /// How long to poll for an expected state.
     patience: Duration,
     connection: Option<Connection>,
     correlation: i32,
-    /// How often set-up waited for all that had been told.
+    /// The number of calls to `settle`.
     pub(crate) settled: u32,
     transcript: Vec<Value>,
 }
@@ -61,23 +59,22 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// What the cluster did, step by step.
     pub(crate) fn into_transcript(mut self) -> Vec<Value> {
         self.dismiss_ghosts();
         self.transcript
     }
 
-    /// Requests go to a node's listener for clients from now on.
+    /// Directs further requests to a node's client listener.
     pub(crate) fn at(&mut self, node: usize) -> &mut Self {
         self.turn_to((node, Listener::Clients))
     }
 
-    /// Requests go to the listener of a node that other brokers use.
+    /// Directs further requests to a node's inter-broker listener.
     pub(crate) fn at_inside(&mut self, node: usize) -> &mut Self {
         self.turn_to((node, Listener::Brokers))
     }
 
-    /// Requests go to a node's listener for the quorum and for other brokers' questions to the controller.
+    /// Directs further requests to a node's controller listener.
     pub(crate) fn at_controller(&mut self, node: usize) -> &mut Self {
         self.turn_to((node, Listener::Controllers))
     }
@@ -99,14 +96,14 @@ impl<'a> Run<'a> {
         format!("{}{label}", self.names.prefix())
     }
 
-    /// Sends a request and records the answer, which is returned as it came.
+    /// Sends a request, records the response, and returns it without normalisation.
     pub(crate) fn send(&mut self, api: &str, version: i16, body: Value) -> Value {
         let outcome = self.exchange(api, version, &body);
         self.record(api, version, &body, &outcome, None);
         outcome.body
     }
 
-    /// Like `send`, and records whether the answer came at once or when `max_wait_ms` was over.
+    /// Like `send`, and records whether the response came immediately or after `max_wait_ms`.
     pub(crate) fn send_timed(
         &mut self,
         api: &str,
@@ -151,7 +148,7 @@ impl<'a> Run<'a> {
         let _nothing_to_learn = second.join();
     }
 
-    /// Sends a request over a connection of its own, to be answered when something else has happened.
+    /// Sends a request on a new connection, without waiting for its response.
     pub(crate) fn begin(&mut self, api: &'static str, version: i16, body: Value) -> Waiting {
         let kept = self.connection.take();
         let frame = self.frame(api, version, &body);
@@ -167,7 +164,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Waits for the answer to such a request, and records it.
+    /// Waits for the response to a request from `begin`, and records it.
     pub(crate) fn end(&mut self, waiting: Waiting) -> Value {
         self.turn_to(waiting.at);
         let kept = std::mem::replace(&mut self.connection, waiting.connection);
@@ -184,7 +181,7 @@ impl<'a> Run<'a> {
         body
     }
 
-    /// Repeats a request until its answer is as wanted (or patience ends), then records that answer.
+    /// Repeats a request until its response matches or the timeout expires, then records that response.
     pub(crate) fn send_until(
         &mut self,
         api: &str,
@@ -197,7 +194,7 @@ impl<'a> Run<'a> {
         outcome.body
     }
 
-    /// Sends a request that must have no answer, and a second one that shows whether there was one.
+    /// Sends a request that must get no response, then a second request to verify that.
     pub(crate) fn send_unanswered(&mut self, api: &str, version: i16, body: Value) {
         let frame = self.frame(api, version, &body);
         let correlation = self.correlation;
@@ -223,13 +220,13 @@ impl<'a> Run<'a> {
         self.push(format!("{api} v{version}"), json!({ "answer": seen }));
     }
 
-    /// Sends a request that may get no answer at all.
+    /// Sends a request that may get no response.
     pub(crate) fn send_oddity(&mut self, api: &str, version: i16, body: &Value) {
         let frame = self.frame(api, version, body);
         self.bytes_as(api, version, &format!("{api} v{version}"), &framed(&frame));
     }
 
-    /// The bytes of a request, header included, for cases that damage or cut them.
+    /// Encodes a request with its header, for cases that corrupt or truncate it.
     pub(crate) fn frame(&mut self, api: &str, version: i16, body: &Value) -> Vec<u8> {
         self.correlation += 1;
         let api = self.schemas.api(api);
@@ -246,12 +243,12 @@ impl<'a> Run<'a> {
         frame
     }
 
-    /// Sends a frame as it is and records the answer's bytes, its silence, or that the connection closed.
+    /// Sends a raw frame and records the response bytes, a timeout or a disconnect.
     pub(crate) fn raw(&mut self, label: &str, frame: &[u8]) {
         self.bytes(label, &framed(frame));
     }
 
-    /// Sends bytes without a size in front.
+    /// Sends bytes without a size prefix.
     pub(crate) fn bytes(&mut self, label: &str, bytes: &[u8]) {
         self.write(bytes);
         let seen = match self.read(SILENCE) {
@@ -262,7 +259,7 @@ impl<'a> Run<'a> {
         self.push(label.to_owned(), json!({ "answer": seen }));
     }
 
-    /// Sends a frame as it is and records the answer as one of `api` at `version`.
+    /// Sends a raw frame and records the response, decoded as `api` at `version`.
     pub(crate) fn raw_as(&mut self, api: &str, version: i16, label: &str, frame: &[u8]) {
         if let Some(correlation) = frame.get(4..8).and_then(|c| c.try_into().ok()) {
             self.correlation = i32::from_be_bytes(correlation);
@@ -270,7 +267,7 @@ impl<'a> Run<'a> {
         self.bytes_as(api, version, label, &framed(frame));
     }
 
-    /// Sends the last bytes of a frame and records the answer as one of `api` at `version`.
+    /// Sends the rest of a frame and records the response, decoded as `api` at `version`.
     pub(crate) fn bytes_as(&mut self, api: &str, version: i16, label: &str, bytes: &[u8]) {
         self.write(bytes);
         let seen = match self.read(PATIENCE_FOR_ODDITIES) {
@@ -286,12 +283,12 @@ impl<'a> Run<'a> {
         self.push(label.to_owned(), json!({ "answer": seen }));
     }
 
-    /// Sends bytes and waits for nothing.
+    /// Sends bytes without waiting for a response.
     pub(crate) fn write_bytes(&mut self, bytes: &[u8]) {
         self.write(bytes);
     }
 
-    /// The correlation id of the next answer.
+    /// The correlation id of the next response.
     pub(crate) fn next_correlation(&mut self) -> i32 {
         match self.read(PATIENCE) {
             Reply::Frame(frame) => frame
@@ -302,7 +299,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Says that no more bytes will come, and records what the broker makes of it.
+    /// Half-closes the connection and records the broker's reaction.
     pub(crate) fn finish_sending(&mut self, label: &str) {
         if let Some(connection) = &self.connection {
             connection.finish_sending();
@@ -311,17 +308,16 @@ impl<'a> Run<'a> {
         self.reconnect();
     }
 
-    /// Goes on over a new connection.
     pub(crate) fn reconnect(&mut self) {
         self.connection = None;
     }
 
-    /// Records a value of the case's own making.
+    /// Records a value that the case computed.
     pub(crate) fn note(&mut self, label: &str, value: Value) {
         self.push(label.to_owned(), json!({ "answer": value }));
     }
 
-    /// Records an answer that the case has cut down to what matters.
+    /// Records a response that the case has reduced to its relevant fields.
     pub(crate) fn note_answer(&mut self, api: &str, answer: Value) {
         let answer = self.names.normalise(api, &json!({}), answer);
         self.push(api.to_owned(), json!({ "answer": answer }));
@@ -341,8 +337,7 @@ impl<'a> Run<'a> {
                 return outcome;
             }
             if Instant::now() > deadline {
-                // With the name, so that two clusters that are both wrong are not alike; and what follows in this case is not
-                // worth waiting for.
+                // The name makes the transcripts differ even if both clusters fail. The rest of the case is not worth waiting for.
                 let name = self.cluster.name().to_owned();
                 self.note("waited in vain", format!("{name}: {}", outcome.body).into());
                 self.patience = Duration::ZERO;
@@ -382,7 +377,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Checks an answer's header and decodes its body.
+    /// Checks a response's header and decodes its body.
     fn open_answer(
         &self,
         api: &str,
@@ -397,7 +392,7 @@ impl<'a> Run<'a> {
         if echoed != correlation {
             return Err(wrong(format!("correlation id {echoed} for {correlation}")));
         }
-        // The header of an ApiVersions answer never has tagged fields, so that any client can read it.
+        // An ApiVersions response header never has tagged fields, so that any client can read it.
         if schema.response.flexible.contains(version)
             && api != "ApiVersions"
             && input.uvarint().map_err(wrong)? != 0
@@ -417,8 +412,8 @@ impl<'a> Run<'a> {
     ) {
         let answer = if outcome.trouble.is_null() {
             let mut body = outcome.body.clone();
-            // Brokers do not name the controller to clients but any broker, which hands on what is for the controller. Kafka names none
-            // when it has picked one without the listener.
+            // Clients get an arbitrary broker as the controller id, and it forwards their requests. Kafka returns none if it
+            // picked a broker without this listener.
             let least = if self.at.1 == Listener::Brokers {
                 -1
             } else {
@@ -478,7 +473,7 @@ impl<'a> Run<'a> {
     }
 }
 
-/// A request that was sent and not answered yet.
+/// An in-flight request.
 pub(crate) struct Waiting {
     api: &'static str,
     version: i16,
@@ -491,6 +486,6 @@ pub(crate) struct Waiting {
 pub(crate) struct Outcome {
     /// The decoded body, null if there is none.
     pub(crate) body: Value,
-    /// Why there is none.
+    /// The reason for a missing body.
     trouble: Value,
 }

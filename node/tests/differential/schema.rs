@@ -1,5 +1,4 @@
-//! The message schemas that ship inside Kafka's own client library, read from its jar: the last word on
-//! the wire format, and a codec independent of the one the broker under test uses.
+//! Loads the message schemas from Kafka's client jar. They define the wire format, independently of the codec under test.
 
 use std::{collections::BTreeMap, fs, ops::RangeInclusive, path::Path};
 
@@ -22,13 +21,12 @@ pub(crate) struct Field {
     pub(crate) nullable: Versions,
     pub(crate) tagged: Versions,
     pub(crate) tag: u32,
-    /// What an absent field means; already typed for the wire.
+    /// The value of an absent field, already in its wire type.
     pub(crate) default: Value,
     /// Whether this field keeps its own, older layout in flexible versions.
     pub(crate) never_flexible: bool,
 }
 
-/// The type of a field.
 #[derive(Debug, Clone)]
 pub(crate) enum Kind {
     Bool,
@@ -96,7 +94,6 @@ pub(crate) struct Schemas {
     apis: BTreeMap<String, Api>,
 }
 
-/// The two messages of one API.
 #[derive(Debug)]
 pub(crate) struct Api {
     pub(crate) key: i16,
@@ -105,13 +102,13 @@ pub(crate) struct Api {
 }
 
 impl Schemas {
-    /// Reads all `*Request.json` and `*Response.json` of a folder.
+    /// Reads all `*Request.json` and `*Response.json` in a directory.
     pub(crate) fn read(folder: &Path) -> Self {
         let mut apis = BTreeMap::new();
         let entries =
             fs::read_dir(folder).unwrap_or_else(|e| panic!("schemas in {}: {e}", folder.display()));
         for entry in entries {
-            let path = entry.expect("a readable schema folder").path();
+            let path = entry.expect("a readable schema directory").path();
             let Some(name) = path
                 .file_name()
                 .and_then(|n| n.to_str()?.strip_suffix("Request.json"))

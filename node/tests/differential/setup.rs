@@ -1,4 +1,4 @@
-//! What cases need before they begin: topics that are served, and records in them. Nothing of it is compared.
+//! Set-up steps that create topics and records for cases. Their responses are not compared.
 
 use std::{thread, time::Duration};
 
@@ -9,23 +9,21 @@ use crate::{batch::Batch, run::Run};
 const OFFSET_NOT_AVAILABLE: i16 = 78;
 
 impl Run<'_> {
-    /// Lets real time pass.
     pub(crate) fn pause(&self, duration: Duration) {
         thread::sleep(duration);
     }
 
-    /// Set-up: a topic with default configs, usable when this returns. Gives its full name.
+    /// Set-up: creates a topic with default configs, waits until it is usable, and returns its full name.
     pub(crate) fn create_topic(&mut self, label: &str, partitions: i32) -> String {
         self.create_topic_with(label, partitions, &[])
     }
 
-    /// Set-up: waits until node 1 has taken in all that it was told so far: it serves a new topic only after that.
+    /// Set-up: waits until node 1 has applied all metadata so far, by waiting for it to serve a new topic.
     pub(crate) fn settle(&mut self) {
         self.settled += 1;
         self.place(&format!("settled{}", self.settled), &[&[1]], &[]);
     }
 
-    /// Set-up: a topic with configs.
     pub(crate) fn create_topic_with(
         &mut self,
         label: &str,
@@ -53,8 +51,8 @@ impl Run<'_> {
         name
     }
 
-    /// Set-up: a topic with replicas on the nodes that are named for each partition, the leader first. All nodes know it when
-    /// this returns, and requests go to node 1.
+    /// Set-up: creates a topic with a manual assignment, leaders first. Waits until all nodes know it, and directs requests to
+    /// node 1.
     pub(crate) fn place(
         &mut self,
         label: &str,
@@ -66,14 +64,14 @@ impl Run<'_> {
         name
     }
 
-    /// Set-up: like `place`, where ghosts may lead or follow: they serve nobody, so only the metadata is waited for.
+    /// Set-up: like `place`, but waits only for the metadata, so fake brokers may lead or follow.
     pub(crate) fn place_anywhere(&mut self, label: &str, replicas: &[&[i32]]) -> String {
         let name = self.create_placed(label, replicas, &[]);
         self.await_leaders(&name, replicas);
         name
     }
 
-    /// Set-up: a topic that is not waited for.
+    /// Set-up: creates a topic without waiting for it.
     pub(crate) fn create_placed(
         &mut self,
         label: &str,
@@ -141,8 +139,7 @@ impl Run<'_> {
         self.at(1);
     }
 
-    /// Set-up: waits until a leader has taken up its partition in the epoch that its metadata names, whether or not it knows the
-    /// high watermark already.
+    /// Set-up: waits until a broker has become leader in the epoch of its metadata, even if its high watermark is not current yet.
     pub(crate) fn await_served(&mut self, name: &str, partition: i32, leader: usize) {
         let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
         let metadata = self.at(leader).quietly("Metadata", 10, body);
@@ -163,14 +160,14 @@ impl Run<'_> {
         });
     }
 
-    /// Stops a node in good order; returns when the others know it. It does not come back: Kafka takes it for alive until its
-    /// session ends, which it never does here. So this is for the last case.
+    /// Shuts a node down cleanly and waits until the others have seen it. Only for the last case: the node cannot return, since
+    /// Kafka considers it alive until its session expires, which never happens here.
     pub(crate) fn stop(&mut self, node: usize) {
         self.cluster.stop(node);
         self.await_brokers();
     }
 
-    /// Set-up: gives the lead of partition 0 back to its first replica.
+    /// Set-up: elects the preferred leader of partition 0.
     pub(crate) fn elect_preferred(&mut self, name: &str, replicas: &[&[i32]]) {
         let topic = json!({ "topic": name, "partitions": [0] });
         let body = json!({ "electionType": 0, "topicPartitions": [topic], "timeoutMs": 30_000 });
@@ -182,7 +179,7 @@ impl Run<'_> {
         self.await_places(name, replicas);
     }
 
-    /// Set-up: waits until a replica shows readers all records up to an offset.
+    /// Set-up: waits until a replica serves consumers all records up to an offset.
     pub(crate) fn await_visible(&mut self, name: &str, partition: i32, offset: i64, node: usize) {
         let wanted = json!({ "partition": partition, "fetchOffset": 0, "partitionMaxBytes": 1 });
         let body = json!({
@@ -214,12 +211,11 @@ impl Run<'_> {
         });
     }
 
-    /// Set-up: appends a batch that no follower needs to have.
+    /// Set-up: appends a batch without waiting for followers.
     pub(crate) fn append(&mut self, topic: &str, partition: i32, batch: &Batch) {
         self.produce_with(1, topic, partition, batch);
     }
 
-    /// Set-up: appends a batch.
     pub(crate) fn produce(&mut self, topic: &str, partition: i32, batch: &Batch) {
         self.produce_with(-1, topic, partition, batch);
     }

@@ -1,4 +1,5 @@
-//! Cases that wait for timeouts. They run all at once, beside the other cases, on a broker of their own with short limits.
+//! Cases that wait for timeouts. They run concurrently with each other and the other cases, on a separate broker with short
+//! limits.
 
 use std::thread;
 

@@ -1,7 +1,7 @@
 //! Kafka's wire encoding, driven by the schemas: JSON values to frames and back.
 //!
-//! Byte fields and uuids are strings (`0x…` and the usual hyphenated form). A structure may carry `_tags`,
-//! a list of `[tag, "0x…"]` that no schema knows. The decoder is strict: what is left over is reported.
+//! Byte fields and uuids are strings (`0x…` and the usual hyphenated form). A structure may carry `_tags`, a list of unknown
+//! tagged fields as `[tag, "0x…"]`. The decoder reports trailing bytes.
 
 use serde_json::{Map, Value, json};
 
@@ -18,7 +18,6 @@ pub(crate) fn encode(message: &Message, version: i16, body: &Value) -> Vec<u8> {
     out
 }
 
-/// Decodes the body of a message.
 pub(crate) fn decode(message: &Message, version: i16, bytes: &[u8]) -> Result<Value, String> {
     let reader = Codec {
         version,
@@ -32,14 +31,12 @@ pub(crate) fn decode(message: &Message, version: i16, bytes: &[u8]) -> Result<Va
     Ok(value)
 }
 
-/// The text form of bytes.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().fold(String::from("0x"), |text, byte| {
         text + &format!("{byte:02x}")
     })
 }
 
-/// The bytes of their text form.
 pub(crate) fn unhex(text: &str) -> Vec<u8> {
     let digits = text
         .strip_prefix("0x")
@@ -48,7 +45,6 @@ pub(crate) fn unhex(text: &str) -> Vec<u8> {
     (0..digits.len()).step_by(2).map(pair).collect()
 }
 
-/// Appends an unsigned variable-length integer.
 pub(crate) fn put_uvarint(out: &mut Vec<u8>, mut value: u32) {
     while value >= 0x80 {
         out.push(value.to_le_bytes()[0] | 0x80);

@@ -11,7 +11,6 @@ use serde_json::Value;
 
 use crate::client::{Client, Consume, Failure, Produce, Record, Start};
 
-/// kcat with a broker's address.
 #[derive(Debug)]
 pub(crate) struct Kcat {
     bootstrap: String,
@@ -55,7 +54,7 @@ impl Kcat {
         Ok(output)
     }
 
-    /// kcat writes to one partition a run, so offsets come back by partition; and headers are those of its command line.
+    /// kcat writes to one partition per run, so offsets are grouped by partition. Headers come from its command line.
     fn send(&self, job: &Produce<'_>, pace: Option<Duration>) -> Result<Vec<i64>, Failure> {
         let mut offsets = vec![-1; job.records.len()];
         let mut partitions: Vec<i32> = job.records.iter().map(|record| record.partition).collect();
@@ -93,7 +92,7 @@ impl Kcat {
                 .iter()
                 .for_each(|header| arguments.extend(["-H", header]));
             if pace.is_some() {
-                // Outlasts that no broker answers for a while.
+                // Keeps running while no broker is reachable.
                 arguments.push("-E");
             }
             let pace = pace.unwrap_or_default();
@@ -101,7 +100,7 @@ impl Kcat {
             let seconds = 60 + pace.saturating_mul(lines_max).as_secs();
             let output = self.run(seconds, &arguments, Lines { lines, pace })?;
             let said = String::from_utf8_lossy(&output.stderr);
-            // What was delivered in spite of errors is delivered.
+            // Errors do not matter if the retried records were delivered.
             if !output.status.success() || pace.is_zero() && said.contains("ERROR") {
                 return Err(format!("{}: {said}", output.status).into());
             }
@@ -148,7 +147,7 @@ impl Client for Kcat {
         };
         let mut arguments = vec![
             "-C", "-t", job.topic, "-p", &partition, "-o", &start, "-c", &count, "-J", "-q",
-            // It asks for metadata first, and would give up after five seconds, which a broker may take that restarts.
+            // The initial metadata request times out after five seconds by default, which a broker restart may exceed.
             "-m", "60",
         ];
         let limits = job.fetch_bytes.map(|bytes| {
@@ -165,7 +164,7 @@ impl Client for Kcat {
             .for_each(|limit| arguments.extend(["-X", limit]));
         let output = self.run(job.patience_ms.div_ceil(1000), &arguments, Lines::default())?;
         let said = String::from_utf8_lossy(&output.stderr);
-        // `timeout` ends with 124: patience ended, which is no failure of kcat.
+        // `timeout` exits with status 124 when it expires, which is not a kcat failure.
         if !output.status.success() && output.status.code() != Some(124) {
             return Err(format!("{}: {said}", output.status).into());
         }
@@ -210,7 +209,7 @@ impl Client for Kcat {
     }
 }
 
-/// What kcat reads, and how long it waits for each next line.
+/// kcat's input lines, and the delay between them.
 #[derive(Debug, Default)]
 struct Lines {
     lines: Vec<String>,
@@ -230,7 +229,7 @@ impl Lines {
     }
 }
 
-/// A line of kcat's input: the key ends at a tab; what is empty counts as null.
+/// Formats an input line for kcat. A tab ends the key, and empty means null.
 fn line(record: &Record) -> String {
     let key = record.key.as_ref().map(|key| format!("{key}\t"));
     format!(
@@ -240,7 +239,7 @@ fn line(record: &Record) -> String {
     )
 }
 
-/// A line of kcat's output.
+/// Parses a line of kcat's output.
 fn record(line: &[u8]) -> Option<Record> {
     let json: Value = serde_json::from_slice(line).ok()?;
     let text = |value: &Value| value.as_str().map(ToOwned::to_owned);

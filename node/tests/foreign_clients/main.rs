@@ -1,12 +1,11 @@
-//! Foreign clients against the broker: a matrix of producers, codecs and consumers, edge cases, and applications on default
+//! Third-party clients against the broker: a matrix of producers, codecs and consumers, edge cases, and applications on default
 //! settings. The filter `dev/defaults/` is a short smoke test with every client.
 //!
-//! In the end three brokers are restarted in turn while all clients produce and consume.
+//! The last check is a rolling restart of three brokers while all clients produce and consume.
 //!
-//! Run it with `cargo test --test foreign_clients`; it installs them below `target/` first (see
-//! `.ci/client-tools`). After `--`: words that the names of checks must contain; `--against-kafka` runs everything but
-//! the restarts against Apache Kafka, which shows that the checks ask for nothing else than Kafka does. `SEEDLOG_BIN` names another binary than
-//! the one just built.
+//! Run it with `cargo test --test foreign_clients`; it installs the clients below `target/` first (see `.ci/client-tools`). After
+//! `--`: check name filters; `--against-kafka` runs everything but the restarts against Apache Kafka, to show that the checks
+//! require only Kafka's behaviour. `SEEDLOG_BIN` overrides the binary under test.
 
 mod cases;
 mod defaults;
@@ -36,7 +35,7 @@ fn main() -> ExitCode {
     let tools = tools::install("client-tools", "clients");
     let kafka = against_kafka.then(|| tools::install("kafka-jars", "kafka-4.3.1"));
     let work = Path::new(env!("CARGO_TARGET_TMPDIR")).join("foreign-clients");
-    fs::create_dir_all(&work).expect("a folder below target/ can be made");
+    fs::create_dir_all(&work).expect("a directory below target/ can be created");
     let mut suite = Suite::start(&work, &tools, kafka.clone());
     let wanted = |name: &str| words.is_empty() || words.iter().any(|word| name.contains(word));
     matrix::run(&mut suite, &wanted);

@@ -6,7 +6,7 @@ use crate::{
     suite::{Suite, now_ms},
 };
 
-/// A topic that one client filled, and what every client must read from it.
+/// A topic that one client filled, with its expected records.
 #[derive(Debug)]
 struct Filled {
     topic: String,
@@ -54,7 +54,7 @@ fn pair(producer: &str, consumer: &str) -> String {
     format!("{producer} to {consumer}")
 }
 
-/// Produces two halves to a new topic, and compares what the client sent with what the broker hands out.
+/// Produces two halves to a new topic, and compares the produced batches with the fetched ones.
 fn fill(suite: &mut Suite, producer: usize, codec: &'static str) -> Result<Filled, String> {
     let client = suite.clients[producer].name();
     let topic = format!("matrix.{client}.{codec}");
@@ -102,7 +102,7 @@ fn fill(suite: &mut Suite, producer: usize, codec: &'static str) -> Result<Fille
     })
 }
 
-/// What stands on the wire of a fetch must be what stood on the wire of the produce requests.
+/// Checks that fetched batches have the same bytes as in the Produce requests.
 fn identical(suite: &Suite, topic: &str, codec: &str) -> Result<(), String> {
     let mut sent = suite.proxy.take().batches;
     let mut connection = suite.raw();
@@ -145,8 +145,7 @@ fn identical(suite: &Suite, topic: &str, codec: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Reads both partitions and compares; the first reader of a topic whose timestamps its producer took from its clock
-/// settles them for all.
+/// Reads and compares both partitions. If the producer chose the timestamps, the first consumer sets the expected ones.
 fn read(client: &mut dyn Client, filled: &mut Filled) -> Result<usize, String> {
     let [whole, tail] = &mut filled.partitions;
     let topic = &filled.topic;
@@ -161,7 +160,7 @@ fn read(client: &mut dyn Client, filled: &mut Filled) -> Result<usize, String> {
         settle(middle, &got)?;
     }
     same(middle, &got).map_err(|said| format!("from offset 7: {said}"))?;
-    // Inside a batch for those that choose timestamps; the first record that is not earlier.
+    // The time lies inside a batch if the client can set timestamps. Expects the first record at or after it.
     let time =
         whole[whole.len() * 3 / 4].timestamp.unwrap_or_default() - i64::from(client.is_library());
     let first = whole
@@ -198,7 +197,6 @@ fn settle(wanted: &mut [Record], got: &[Record]) -> Result<(), String> {
     Ok(())
 }
 
-/// Compares record by record.
 pub(crate) fn same(wanted: &[Record], got: &[Record]) -> Result<(), String> {
     if let Some((wanted, got)) = wanted.iter().zip(got).find(|(wanted, got)| wanted != got) {
         return Err(format!("expected {}, read {}", brief(wanted), brief(got)));
@@ -254,7 +252,7 @@ fn content(client: &dyn Client) -> Vec<Record> {
         .collect()
 }
 
-/// Letters that no codec makes much smaller.
+/// Returns poorly compressible letters.
 pub(crate) fn noise(size: usize) -> String {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let letter = |_| {

@@ -1,7 +1,7 @@
-//! Three processes are restarted one after another while every client produces with acks=all and consumes.
+//! A rolling restart of three processes while every client produces with acks=all and consumes.
 //!
-//! Every record that a client says was acknowledged must be at the offset that it was told, whole, and every reader must see
-//! the same. All producers are idempotent, so no record may be there twice.
+//! Every acknowledged record must be intact at its reported offset, for every consumer. All producers are idempotent, so no record
+//! may be duplicated.
 
 use std::{
     collections::BTreeSet,
@@ -25,10 +25,10 @@ use crate::{
 const RECORDS: usize = 200;
 const PACE: Duration = Duration::from_millis(10);
 
-/// How often a consumer that gives up is started in all: once for each node that is restarted, and once more.
+/// The maximum number of starts of a failing consumer: one, plus one per restarted node.
 const STARTS_MAX: usize = 4;
 
-/// So many consumers in a row have to find nothing more before all counts as read: one may have been slow to start.
+/// Reading ends after this many consecutive consumers find no new records, since one may just have been slow to start.
 const EMPTY_ENOUGH: u32 = 3;
 
 /// How long a consumer stays before another takes over.
@@ -43,7 +43,7 @@ struct Producer {
     jobs: AtomicU64,
 }
 
-/// Runs it, and reports one check for each client.
+/// Reports one check for each client.
 pub(crate) fn run(suite: &mut Suite, tools: &Path, work: &Path) {
     for (name, said) in restart_under_load(tools, work) {
         suite.check(&format!("rolling_restart: {name}"), |_| said);
@@ -51,7 +51,7 @@ pub(crate) fn run(suite: &mut Suite, tools: &Path, work: &Path) {
 }
 
 fn clients(tools: &Path, bootstrap: &str, logs: &Path) -> Vec<Box<dyn Client>> {
-    fs::create_dir_all(logs).expect("a folder below target/ can be made");
+    fs::create_dir_all(logs).expect("a directory below target/ can be created");
     let mut clients: Vec<Box<dyn Client>> = vec![Box::new(Kcat::new(bootstrap))];
     for program in Program::all(tools, bootstrap, logs) {
         clients.push(Box::new(program));
@@ -97,7 +97,7 @@ fn restart_under_load(tools: &Path, work: &Path) -> Vec<(&'static str, Result<St
     producers.iter().enumerate().map(judge_one).collect()
 }
 
-/// Whatever fails, the clients' threads are told to end: otherwise it would wait for them for ever.
+/// Stops the client threads on drop, so that a panic does not wait for them forever.
 struct Ended<'a>([&'a AtomicBool; 2]);
 
 impl Drop for Ended<'_> {
@@ -108,7 +108,7 @@ impl Drop for Ended<'_> {
     }
 }
 
-/// By producer: what was acknowledged to it, and what was read of its topic's first partition meanwhile.
+/// By producer: its acknowledged records, and those consumed concurrently from its topic's first partition.
 struct Seen {
     sent: Vec<Result<Vec<Record>, String>>,
     tails: Vec<Result<Vec<Record>, String>>,
@@ -187,7 +187,7 @@ fn restart_each(trio: &mut Trio, jobs: &[&AtomicU64]) {
     }
 }
 
-/// Produces job after job until it is over, and one after that. A failure counts as any number of jobs.
+/// Runs produce jobs until the restarts are over, and then one more. A failure satisfies any wait for jobs.
 fn fill(
     client: &mut dyn Client,
     (topic, partitions, codec): (&str, i32, &str),
@@ -257,7 +257,7 @@ fn content(client: &dyn Client, partitions: i32, job: u64) -> Vec<Record> {
         .collect()
 }
 
-/// Consumes partition 0 from its beginning until nothing comes any more after all is there.
+/// Consumes partition 0 from the beginning, until the producers have finished and no more records arrive.
 fn follow(
     client: &mut dyn Client,
     topic: &str,
@@ -293,7 +293,7 @@ fn follow(
     }
 }
 
-/// Offsets have no gaps: the one after the last.
+/// Checks that offsets are contiguous, and returns the next one.
 fn dense(records: &[Record], mut next: i64) -> Result<i64, String> {
     for record in records {
         if record.offset != Some(next) {
@@ -304,7 +304,7 @@ fn dense(records: &[Record], mut next: i64) -> Result<i64, String> {
     Ok(next)
 }
 
-/// The end of a partition, as its leader says.
+/// Returns a partition's end offset from its leader.
 fn end_of(trio: &Trio, topic: &str, partition: i32) -> Option<i64> {
     let addresses = trio.addresses();
     let places = places_of(topic, addresses[0]).ok()?;
@@ -314,7 +314,7 @@ fn end_of(trio: &Trio, topic: &str, partition: i32) -> Option<i64> {
     (error == 0).then_some(end)
 }
 
-/// Reads all partitions again, and compares them with what was acknowledged and with what was read meanwhile.
+/// Rereads all partitions, and compares them with the acknowledged and the concurrently consumed records.
 fn judge(
     trio: &Trio,
     reader: &mut dyn Client,

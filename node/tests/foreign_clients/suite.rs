@@ -1,4 +1,4 @@
-//! What all checks share: the broker, the proxy in front of it, the clients, and the count of what held.
+//! The fixture of all checks: the broker, its proxy, the clients and the result counts.
 
 use std::{
     net::SocketAddr,
@@ -19,7 +19,6 @@ use crate::{
     raw::Connection,
 };
 
-/// A running broker with everything that is pointed at it.
 pub(crate) struct Suite {
     pub(crate) clients: Vec<Box<dyn Client>>,
     pub(crate) applications: Applications,
@@ -63,33 +62,31 @@ impl Suite {
         }
     }
 
-    /// Kills the broker and starts it again on its folder.
     pub(crate) fn restart_after_kill(&mut self) {
         self.process.take().expect("the broker runs").kill();
         self.process = Some(self.run_broker());
     }
 
-    /// A connection that passes the proxy by.
+    /// Returns a connection that bypasses the proxy.
     pub(crate) fn raw(&self) -> Connection {
         Connection::open(self.address()).expect("the broker accepts connections")
     }
 
-    /// Where the broker listens.
     pub(crate) fn address(&self) -> SocketAddr {
         self.site.address()
     }
 
-    /// Creates a topic without any client's help.
+    /// Creates a topic over a raw connection.
     pub(crate) fn topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let error = self
             .raw()
             .create_topic(topic, partitions, configs)
-            .expect("the broker answers");
+            .expect("the broker responds");
         assert_eq!(error, 0, "creating {topic}");
         self.await_leaders(topic, partitions);
     }
 
-    /// Kafka may not yet lead a partition when it answers that it made it, or after a start; Seedlog must.
+    /// Kafka may not lead a partition yet right after CreateTopics or a start; Seedlog must.
     pub(crate) fn await_leaders(&self, topic: &str, partitions: i32) {
         let led = |partition| {
             self.raw()
@@ -101,12 +98,11 @@ impl Suite {
         }
     }
 
-    /// Whether Apache Kafka stands in for our broker.
     pub(crate) fn is_kafka(&self) -> bool {
         self.kafka.is_some()
     }
 
-    /// Runs a check, which says in its result what held or what did not.
+    /// Runs a check, which returns a summary or a failure message.
     pub(crate) fn check(
         &mut self,
         name: &str,
@@ -141,7 +137,7 @@ impl Suite {
         }
     }
 
-    /// Prints the closing line; whether all held.
+    /// Prints the totals; returns whether all checks passed.
     pub(crate) fn finish(&self) -> bool {
         for name in &self.failed {
             println!("failed: {name}");
@@ -151,10 +147,9 @@ impl Suite {
     }
 }
 
-/// Retention is looked after twice a second, from the start on.
+/// Checks retention twice a second from startup.
 const OFTEN: &str = "log.retention.check.interval.ms=500\nlog.initial.task.delay.ms=500\n";
 
-/// The wall clock in milliseconds, as records have it.
 pub(crate) fn now_ms() -> i64 {
     let since = SystemTime::now()
         .duration_since(UNIX_EPOCH)

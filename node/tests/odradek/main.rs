@@ -1,9 +1,9 @@
 //! The server checks of odradek-accept (package `odradek-acceptance`) against one broker and against three.
 //!
-//! Every check must pass; the SASL exchanges run against a separate broker. The list of checks must be that
-//! of `baseline.json`. Run it with `cargo test --test odradek`; it installs the tool below `target/` first (see
-//! `.ci/odradek`). After `--`: `--write-baseline` records the outcomes of one broker anew; `--against-kafka` asks Apache Kafka
-//! instead, prints what does not pass there and compares nothing. `SEEDLOG_BIN` names another binary than the one just built.
+//! Every check must pass; the SASL exchanges run against a separate broker. The list of checks must be that of `baseline.json`.
+//! Run it with `cargo test --test odradek`; it installs the tool below `target/` first (see `.ci/odradek`). After `--`:
+//! `--write-baseline` rewrites the baseline from one broker; `--against-kafka` tests Apache Kafka instead and only prints its
+//! failures. `SEEDLOG_BIN` overrides the binary under test.
 
 mod router;
 
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// One broker alone, then three, asked through each of them.
+/// Checks a single broker, then a cluster of three through each of its brokers.
 fn check(tool: &Path, baseline: &Path, work: &Path, sasl: &str) -> ExitCode {
     let mut failed = 0;
     let mut passed = 0;
@@ -95,7 +95,7 @@ fn check(tool: &Path, baseline: &Path, work: &Path, sasl: &str) -> ExitCode {
     judge("one broker", &Run::of(tool, addresses[0], &compared));
     drop(one);
 
-    // One after another: some checks want an answer within a quarter of a second.
+    // Sequentially, because some checks require a response within 250 ms.
     for entry in 0..3 {
         // A new cluster each time: the tool reuses its group ids and leaves members behind.
         let (_three, addresses) = start(3, work);
@@ -114,9 +114,9 @@ fn check(tool: &Path, baseline: &Path, work: &Path, sasl: &str) -> ExitCode {
 fn start(brokers: u16, work: &Path) -> (Process, Vec<SocketAddr>) {
     let folder = work.join(format!("{brokers}-brokers"));
     if folder.exists() {
-        fs::remove_dir_all(&folder).expect("the folder of an earlier run can be removed");
+        fs::remove_dir_all(&folder).expect("the directory of an earlier run can be removed");
     }
-    fs::create_dir_all(&folder).expect("a folder below target/ can be made");
+    fs::create_dir_all(&folder).expect("a directory below target/ can be created");
     let log =
         fs::File::create(folder.join("broker.log")).expect("a file below target/ can be made");
     let dev = Process::dev(
@@ -128,9 +128,9 @@ fn start(brokers: u16, work: &Path) -> (Process, Vec<SocketAddr>) {
     (dev, addresses)
 }
 
-/// What the tool said.
+/// The results of one run of the tool.
 struct Run {
-    /// By check: its outcome, and what was observed if that is no pass.
+    /// By check: its outcome, with details unless it passed.
     outcomes: BTreeMap<String, (String, String)>,
     /// How the outcomes differ from the baseline, if they were compared.
     differs: Option<String>,
@@ -160,7 +160,7 @@ impl Run {
         }
     }
 
-    /// What must not be.
+    /// Returns the problems that fail the test.
     fn wrong(&self) -> Vec<String> {
         let mut wrong = Vec::new();
         for (name, (status, observed)) in &self.outcomes {
@@ -186,7 +186,7 @@ impl Run {
         counts.collect::<Vec<_>>().join(", ")
     }
 
-    /// Prints all that did not pass.
+    /// Prints the checks that did not pass.
     fn report(&self, name: &str) -> ExitCode {
         for (check, (status, observed)) in &self.outcomes {
             if status != "pass" {

@@ -1,9 +1,8 @@
-//! What a client of several brokers does and odradek-accept does not: it sends what is for a partition to the partition's leader,
-//! and group and transaction requests to their coordinators.
+//! A proxy that routes partition requests to the leader, and group and transaction requests to the coordinator.
 //!
-//! The tool speaks to one address alone, whoever leads the topic that it made there. Behind this router that address is a whole
-//! cluster. Frames pass unchanged in both directions. What is for no leader goes where the connection's last request went, so
-//! that what a leader says unasked is seen.
+//! odradek-accept connects to only one address, whichever broker leads its topic. The router puts a whole cluster behind that
+//! address and forwards frames unchanged. Other requests follow the connection's previous request, so that the tool sees any
+//! unsolicited response from a leader.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -29,7 +28,7 @@ const TRANSACTION: i8 = 1;
 pub(crate) struct Router;
 
 impl Router {
-    /// Listens before brokers, of which one is asked whatever is for no leader; the answer is where.
+    /// Starts the router and returns its address. `entry` is the default broker for requests that need no leader.
     pub(crate) fn before(brokers: Vec<SocketAddr>, entry: usize) -> SocketAddr {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr();
@@ -78,7 +77,7 @@ fn serve(mut client: TcpStream, entry: SocketAddr) -> io::Result<()> {
     Ok(())
 }
 
-/// Connects to a broker and passes on all that it says. When it closes, so does the client's connection.
+/// Connects to a broker and relays its responses. Closes the client's connection when the broker disconnects.
 fn open(broker: SocketAddr, client: &TcpStream) -> io::Result<TcpStream> {
     let stream = TcpStream::connect(broker)?;
     stream.set_nodelay(true)?;
@@ -104,7 +103,7 @@ fn with_length(frame: &Bytes) -> io::Result<Vec<u8>> {
     Ok([&length.to_be_bytes(), frame.as_ref()].concat())
 }
 
-/// The topic of a request that is for a leader. What cannot be read goes on as it is: judging it is the broker's business.
+/// Returns the topic of a request that needs a leader. A malformed request is forwarded for the broker to validate.
 fn topic_of(frame: &Bytes) -> Option<Topic> {
     let request = decode_request(frame, &DecodeLimits::new(Listener::Broker)).ok()?;
     let either = |name: &KafkaString, id: KafkaUuid| {
@@ -170,7 +169,7 @@ fn coordinator_of(key_type: i8, key: KafkaString, broker: SocketAddr) -> io::Res
     Ok(u16::try_from(port).map_or(broker, |port| SocketAddr::new(broker.ip(), port)))
 }
 
-/// Who leads partition 0 of a topic, as a broker knows it.
+/// Looks up the leader of a topic's partition 0 at `broker`.
 fn leader_of(topic: &Topic, broker: SocketAddr) -> io::Result<Option<SocketAddr>> {
     const VERSION: i16 = 12;
     let all = MetadataRequestData {

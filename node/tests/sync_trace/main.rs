@@ -1,8 +1,8 @@
-//! Watches the broker's system calls: an answer leaves only when what it promises is synced.
+//! Traces the broker's system calls to check that records are fsynced before they are acknowledged.
 //!
-//! Run it with `cargo test --test sync_trace`; it needs strace. Under the rule `durable` each acknowledged batch is fsynced,
-//! in its segment or in the journal, between its write and the response, and so is the directory of a file that is new
-//! since the last answer. Under `replicated` answers leave without any sync. The answers are read from the trace itself.
+//! Run it with `cargo test --test sync_trace`; it needs strace. With the flush policy `durable`, each acknowledged batch is
+//! fsynced, in its segment or in the journal, between its write and the response, and so is the directory of any file created
+//! since the last response. With `replicated`, responses do not wait for an fsync. The responses are parsed from the trace itself.
 
 mod lone_client;
 mod portable;
@@ -41,14 +41,14 @@ fn main() {
     for (topic, configs) in [("durable", [small].as_slice()), ("replicated", &[never])] {
         let created = connection
             .create_topic(topic, PARTITIONS, configs)
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(created, 0, "creating {topic}");
     }
-    // A broker with one connection waits for its syncs itself.
+    // A broker with one connection fsyncs inline.
     drop(connection);
     let mut ports = HashMap::new();
     for topic in ["durable", "replicated"] {
-        // One request at a time, one log with as many as one sync takes, then several connections with several each.
+        // First one request at a time, then a full group commit on one log, then several pipelined connections.
         ports.extend(load(site.address(), topic, 1, PARTITIONS, 20, 1));
         ports.extend(load(site.address(), topic, 1, 1, REQUESTS, 20));
         ports.extend(load(
@@ -72,7 +72,7 @@ fn main() {
     println!("5 passed, 0 failed");
 }
 
-/// Produces on new connections, and hands back their ports with the topic.
+/// Produces on new connections, and returns their ports with the topic.
 fn load(
     address: SocketAddr,
     topic: &'static str,
@@ -88,7 +88,7 @@ fn load(
             let acks = if number % 2 == 0 { -1 } else { 1 };
             let mut waiting = 0;
             for request in 0..requests {
-                let partition = i32::try_from(request).expect("few requests") % partitions;
+                let partition = i32::try_from(request).expect("the request count fits") % partitions;
                 let values = vec![vec![b'x'; 8000]; if connections == 1 { 1 } else { 2 }];
                 let batches = [(partition, Batch::of(&values, 1_000_000_000_000).bytes)];
                 connection
@@ -119,7 +119,7 @@ fn load(
         .collect()
 }
 
-/// An acknowledgement, with the place in the trace where its answer began to leave.
+/// An acknowledgement, with the trace line at which the broker began to send it.
 #[derive(Debug)]
 struct Answer {
     partition: i32,
@@ -127,7 +127,7 @@ struct Answer {
     place: usize,
 }
 
-/// Reads the answers to the producers of a topic from what the broker sent to their ports.
+/// Parses a topic's Produce responses from the bytes that the broker sent to the producers' ports.
 fn answers(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Answer> {
     let mut streams: BTreeMap<u16, Vec<(usize, Vec<u8>)>> = BTreeMap::new();
     for call in calls.iter().filter(|call| call.result() > 0) {
@@ -165,11 +165,11 @@ fn answers(calls: &[Call], ports: &HashMap<u16, &str>, topic: &str) -> Vec<Answe
         }
     }
     let wanted = 20 + REQUESTS + CONNECTIONS * REQUESTS;
-    assert_eq!(out.len(), wanted, "the trace shows each answer on {topic}");
+    assert_eq!(out.len(), wanted, "the trace shows each response on {topic}");
     out
 }
 
-/// Where each batch of a partition was written: its file and the place where the write had ended.
+/// Maps each batch of a partition to its file and the trace line at which its write completed.
 fn appends(calls: &[Call], folder: &Path) -> BTreeMap<i64, (PathBuf, usize)> {
     let mut out = BTreeMap::new();
     for call in calls
@@ -220,7 +220,7 @@ fn is_log(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "log")
 }
 
-/// Whether a file or directory was synced, begun and ended between two places.
+/// Whether an fsync of `path` began and completed between two trace lines.
 fn synced(syncs: &[(&Call, PathBuf)], path: &Path, after: usize, before: usize) -> bool {
     syncs
         .iter()
@@ -255,7 +255,7 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
                 .unwrap_or_else(|| panic!("{what} was never written"));
             assert!(
                 *written < answer.place,
-                "{what} was answered before it was written"
+                "{what} was acknowledged before it was written"
             );
             let copied = journaled.get(&(format!("durable-{partition}"), answer.base_offset));
             let is_journaled =
@@ -263,13 +263,13 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
             by_journal += usize::from(is_journaled);
             assert!(
                 is_journaled || synced(&syncs, file, *written, answer.place),
-                "{what} was answered at line {} of the trace, and {} not synced since it was written at line {written}",
+                "{what} was acknowledged at line {} of the trace, and {} not synced since it was written at line {written}",
                 answer.place + 1,
                 file.display()
             );
             files.insert(file.clone());
         }
-        // The first answer that rests on a file or folder comes after the sync of the folder around it.
+        // The first response that depends on a new file or directory must follow the fsync of its parent.
         for (path, made) in made(calls)
             .into_iter()
             .filter(|(path, _)| *path == folder || files.contains(path))
@@ -278,7 +278,7 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
                 answer.partition == partition
                     && (path == folder || appends[&answer.base_offset].0 == path)
             };
-            let parent = path.parent().expect("a folder below another");
+            let parent = path.parent().expect("a parent directory");
             if let Some(first) = answers
                 .iter()
                 .filter(rests)
@@ -309,7 +309,7 @@ fn check_durable(site: &Site, calls: &[Call], answers: &[Answer]) {
     );
 }
 
-/// Files and folders that came to be, and the place where the call had ended.
+/// Returns the created files and directories, each with the trace line at which the call completed.
 fn made(calls: &[Call]) -> Vec<(PathBuf, usize)> {
     let made = calls
         .iter()
@@ -335,7 +335,7 @@ fn check_replicated(site: &Site, calls: &[Call], answers: &[Answer]) {
             .filter(|answer| answer.partition == partition)
         {
             let (file, written) = &appends[&answer.base_offset];
-            assert!(*written < answer.place, "answered before it was written");
+            assert!(*written < answer.place, "acknowledged before it was written");
             without += usize::from(!synced(&syncs, file, *written, answer.place));
         }
     }
@@ -343,5 +343,5 @@ fn check_replicated(site: &Site, calls: &[Call], answers: &[Answer]) {
         "replicated: {without} of {} answers left without a sync of their log file",
         answers.len()
     );
-    assert_eq!(without, answers.len(), "no answer waits for a sync");
+    assert_eq!(without, answers.len(), "no response waits for an fsync");
 }

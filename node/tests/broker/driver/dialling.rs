@@ -1,4 +1,4 @@
-//! Connections that a machine dials, over real sockets.
+//! The driver's outbound connections, over real sockets.
 
 use std::{io::Read, net::TcpListener};
 
@@ -50,7 +50,7 @@ fn a_node_that_is_not_there_is_told_as_closed() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
-    // Bound and let go: nobody listens there any more.
+    // Dropping the listener leaves a closed port.
     let port = TcpListener::bind("127.0.0.1:0")
         .unwrap()
         .local_addr()

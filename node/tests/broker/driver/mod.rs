@@ -1,4 +1,4 @@
-//! The driver with a machine of a few lines: real sockets, real files, real signals.
+//! Tests the I/O driver with a toy state machine, on real sockets, files and signals.
 
 mod dialling;
 mod signals;

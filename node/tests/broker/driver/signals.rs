@@ -1,4 +1,4 @@
-//! A process of its own: signals, exit codes, the ready line, the lock.
+//! The driver as a child process: signals, exit codes, the ready line and the directory lock.
 
 use std::{
     io::{BufRead, BufReader, Read},
@@ -16,7 +16,7 @@ use seedlog::{
 
 use super::toy::{APPEND, APPEND_DURABLY, Client, ECHO, FAIL, Toy};
 
-/// A toy in a process of its own.
+/// A child process that runs the toy state machine.
 struct Process {
     child: Child,
     output: BufReader<ChildStdout>,
@@ -66,7 +66,7 @@ impl Process {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    /// Returns the exit code and the rest of what was printed.
+    /// Returns the exit code and the remaining output.
     fn end(mut self) -> (Option<i32>, String) {
         let mut rest = String::new();
         self.output.read_to_string(&mut rest).unwrap();
@@ -158,7 +158,7 @@ fn two_processes_never_share_a_folder() {
     assert!(said.contains("in use by another process"), "{said}");
     first.signal(Signal::KILL);
     first.end();
-    // The lock ends with the process, however that ended.
+    // Any exit of the process releases the lock.
     let third = Process::start(dir.path(), false);
     third.signal(Signal::TERM);
     assert_eq!(third.end().0, Some(0));

@@ -1,4 +1,4 @@
-//! Real sockets against the shard's loop.
+//! The shard's event loop with inbound connections: framing, ordering, limits and backpressure.
 
 use std::{
     io::Write,
@@ -111,11 +111,11 @@ fn a_range_whose_bytes_were_replaced_is_never_sent() {
         writer.ask(APPEND, &[b'x'; 100_000]);
     }
     let mut reader = server.connect();
-    // More than both sockets hold, so that most of it still waits when the file is cut and written anew.
+    // Exceeds both socket buffers, so that most of it is unsent when the file is truncated and rewritten.
     let argument = [&0_u64.to_be_bytes()[..], &20_000_000_u32.to_be_bytes()].concat();
     reader.send(toy::RANGE, &argument);
     std::thread::sleep(Duration::from_millis(100));
-    // At the end of a page: within one, bytes that are in the sockets already share the page's fate.
+    // Truncates at a page boundary: bytes already in the sockets refer to the page, and would change with it.
     writer.ask(TRUNCATE, &(64 * 4096_u64).to_be_bytes());
     for _ in 0..200 {
         writer.ask(APPEND, &[b'y'; 100_000]);
@@ -253,7 +253,7 @@ fn what_one_connection_has_sent_shares_a_sync() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path());
     let mut client = server.connect();
-    // Who has said nothing for a while is not held up, and does not count.
+    // A connection that has been idle for a while does not count as another client.
     let mut silent = server.connect();
     assert_eq!(silent.ask(ECHO, b"for now"), b"for now");
     std::thread::sleep(Duration::from_millis(1100));
@@ -268,7 +268,7 @@ fn what_one_connection_has_sent_shares_a_sync() {
         u64::from_be_bytes(answer.try_into().unwrap())
     };
     let before = count(&mut client);
-    // More than one read takes, all of it there when the thread looks.
+    // Too large for one read, and fully buffered before the thread polls.
     let appends = frame(APPEND_DURABLY, &body).repeat(5);
     for _ in 0..ROUNDS {
         client.send(STALL, &30_u64.to_be_bytes());
@@ -296,7 +296,7 @@ fn making_many_files_holds_up_nobody() {
     while seen.last() != Some(&u64::from(count)) {
         let made = other.ask(FILES_MADE, &[]);
         seen.push(u64::from_be_bytes(made.try_into().unwrap()));
-        // What goes to another file does not wait for them either.
+        // Writes to another file do not wait for them either.
         other.ask(APPEND_DURABLY, b"x");
     }
     assert!(seen.len() > 5, "{seen:?}");
@@ -340,12 +340,12 @@ fn half_sent_frames_hold_no_more_memory_than_their_share() {
             .stream
             .set_write_timeout(Some(Duration::from_millis(50)))
             .unwrap();
-        // Beyond the share the bytes stay in the sockets, so not all of them are taken.
+        // Bytes beyond the memory budget stay in the sockets, so the write may not complete.
         let _ = client.stream.write_all(half);
         slow.push(client);
     }
     assert_eq!(server.connect().ask(ECHO, b"others"), b"others");
-    // The silent ones give way to somebody who really sends.
+    // Stalled connections yield to an active client.
     let mut honest = server.connect();
     let body = vec![2; 1_900_000];
     let mut sender = honest.stream.try_clone().unwrap();
@@ -444,8 +444,8 @@ fn other_nodes_find_a_place_however_many_clients_there_are() {
 #[test]
 fn ranges_that_miss_the_page_cache_arrive_whole() {
     for (at, len) in [(0, 2_000_000), (1_000_000, 20_000), (3, 500_000)] {
-        // A file of its own for each: what was sent once may stay cached for any time, because the kernel gives sent buffers
-        // back only when the core that made them next handles packets.
+        // Each case has its own file. Sent pages may stay cached indefinitely, because the kernel frees sent buffers only when the
+        // core that allocated them next handles packets.
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let server = Server::start(dir.path());
         let mut client = server.connect();

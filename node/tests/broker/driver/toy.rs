@@ -1,6 +1,6 @@
-//! A machine of a few lines, to try the driver without a broker, and a client for it.
+//! A toy state machine and its client, for testing the driver without a broker.
 //!
-//! A frame is a command, then its argument; every command but `Close` is answered in order of arrival.
+//! A frame is a command followed by its argument. Every command except `Close` gets a response, in request order.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -34,28 +34,28 @@ pub(crate) const APPEND: u8 = b'a';
 pub(crate) const APPEND_DURABLY: u8 = b'd';
 /// Argument: position (u64) and length (u32) in the log.
 pub(crate) const RANGE: u8 = b'r';
-/// Argument: length (u32) of an answer of zeros.
+/// Argument: length (u32) of a response of zeros.
 pub(crate) const ZEROS: u8 = b'z';
 pub(crate) const CLOSE: u8 = b'c';
-/// Argument: milliseconds (u64) until the answer.
+/// Argument: milliseconds (u64) until the response.
 pub(crate) const LATER: u8 = b'l';
-/// Cuts the log to the length in its argument (u64).
+/// Truncates the log to the length in its argument (u64).
 pub(crate) const TRUNCATE: u8 = b't';
-/// Answered with the number of syncs that were asked for so far (u64).
+/// Returns the number of fsyncs requested so far (u64).
 pub(crate) const SYNCS: u8 = b's';
-/// Holds up the whole thread for the milliseconds in its argument (u64), then answers.
+/// Blocks the thread for the milliseconds in its argument (u64), then responds.
 pub(crate) const STALL: u8 = b'w';
-/// Makes as many files as its argument says (u32); the answer comes when all are there.
+/// Creates the given number of files (u32), then responds.
 pub(crate) const MAKE_FILES: u8 = b'm';
-/// Answered with the number of files that were made so far (u64).
+/// Returns the number of files created so far (u64).
 pub(crate) const FILES_MADE: u8 = b'M';
-/// Reads the first mebibyte of the log as often as its argument says (u32), one read after the other, then answers.
+/// Reads the first MiB of the log the given number of times (u32), sequentially, then responds.
 pub(crate) const READ_OFTEN: u8 = b'o';
-/// Answered with the number of those reads that were done so far (u32).
+/// Returns the number of those reads completed so far (u32).
 pub(crate) const READS_DONE: u8 = b'O';
-/// Says that it cannot go on.
+/// Reports a fatal error.
 pub(crate) const FAIL: u8 = b'f';
-/// Dials the node at the port in its argument (u16), asks it what follows, and answers with its answer; empty when it is gone.
+/// Connects to the given port (u16), forwards the remaining bytes and relays the response, which is empty if the peer is gone.
 pub(crate) const DIAL: u8 = b'n';
 
 #[derive(Debug, Default)]
@@ -64,24 +64,24 @@ pub(crate) struct Toy {
     outputs: VecDeque<Output>,
     log: Option<FileId>,
     end: u64,
-    /// Who waits for the operation with this number.
+    /// Pending operations by number, each with its waiting connection.
     waiting: VecDeque<(u64, ConnectionId, bool)>,
-    /// Whose appends are written and wait for the next sync.
+    /// Connections whose appends are written and wait for the next fsync.
     written: Vec<ConnectionId>,
     syncs: u64,
-    /// The folder was synced after the log's creation.
+    /// The directory was fsynced after the log's creation.
     dir_synced: bool,
     later: Vec<(Instant, ConnectionId)>,
-    /// By the dialled connection: who waits for the answer, and the question.
+    /// By outbound connection: the requesting connection and its request.
     dialled: HashMap<ConnectionId, (ConnectionId, Bytes)>,
     dials: u64,
-    /// How many files are wanted, and by whom.
+    /// The requested number of files, and the requester.
     makes_files: Option<(u64, ConnectionId)>,
     files_made: u64,
-    /// How many reads are wanted, and by whom.
+    /// The requested number of reads, and the requester.
     reads_often: Option<(u32, ConnectionId)>,
     reads_done: u32,
-    /// Never stops, as a machine whose disk hangs.
+    /// Never completes its shutdown, as if its disk hung.
     stuck: bool,
     ready: bool,
 }
@@ -209,7 +209,7 @@ impl Toy {
         self.storage.submit(OWNER, FileOp::Sync { files, dirs }).seq
     }
 
-    /// One sync for all whose writes have ended.
+    /// Issues one fsync for all completed writes.
     fn sync_written(&mut self) {
         if self.written.is_empty() {
             return;
@@ -370,10 +370,10 @@ const MAKER: Owner = Owner(2);
 const READER: Owner = Owner(3);
 const STOP: ConnectionId = ConnectionId(u64::MAX);
 
-/// No answer of a dialled node may be larger.
+/// The response size limit of outbound connections.
 pub(crate) const ANSWER_BYTES_MAX: usize = 100_000;
 
-/// A toy that serves on a thread of its own.
+/// Runs the toy state machine on its own thread.
 pub(crate) struct Server {
     pub(crate) address: SocketAddr,
     stop: UnboundedSender<()>,
@@ -427,7 +427,6 @@ impl Server {
     }
 }
 
-/// A client that speaks frames.
 pub(crate) struct Client {
     pub(crate) stream: TcpStream,
 }
@@ -462,7 +461,6 @@ impl Client {
         self.receive()
     }
 
-    /// Returns whether the server has closed the connection.
     pub(crate) fn is_closed(&mut self) -> bool {
         match self.stream.read(&mut [0; 64]) {
             Ok(0) => true,

@@ -14,7 +14,7 @@ fn value(number: usize) -> Vec<u8> {
     format!("record {number:03}").into_bytes()
 }
 
-/// Kills a broker, and takes from its segment what a power loss could: everything that is also in the journal.
+/// Kills a broker and simulates a power loss: removes all journaled records from its segment.
 fn write(site: &Site) {
     let broker = site.start();
     let mut client = Connection::to(broker.address());

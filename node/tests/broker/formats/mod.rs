@@ -1,7 +1,7 @@
-//! Data directories of every format level open whole.
+//! Checks that data directories of every format level open without loss.
 //!
-//! `level-1.tar.gz` was written by commit 22da387. Archives are never regenerated. To add one for a new level, extend `populate`, then run
-//! `SEEDLOG_FIXTURE=$PWD/node/tests/broker/formats/level-N.tar.gz cargo test --test broker formats::this_build`.
+//! `level-1.tar.gz` was written by commit 22da387. Archives are never regenerated. To add one for a new level, extend `populate`,
+//! then run `SEEDLOG_FIXTURE=$PWD/node/tests/broker/formats/level-N.tar.gz cargo test --test broker formats::this_build`.
 
 mod journal;
 mod level_3;

@@ -1,4 +1,4 @@
-// franz-go, driven by jobs: one JSON object a line on standard input, one JSON answer a line on standard output.
+// franz-go, driven by jobs: one JSON object a line on standard input, one JSON result a line on standard output.
 package main
 
 import (
@@ -36,31 +36,31 @@ type record struct {
 	Headers   [][2]*string `json:"headers"`
 }
 
-type answer map[string]any
+type result map[string]any
 
 func main() {
 	input := json.NewDecoder(os.Stdin)
 	output := json.NewEncoder(os.Stdout)
 	for input.More() {
-		var asked job
-		if err := input.Decode(&asked); err != nil {
+		var request job
+		if err := input.Decode(&request); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(2)
 		}
-		said, err := perform(asked)
+		response, err := perform(request)
 		if err != nil {
-			said = answer{"error": err.Error()}
-			if refused, ok := err.(*kerr.Error); ok {
-				said["code"] = refused.Code
+			response = result{"error": err.Error()}
+			if kafkaErr, ok := err.(*kerr.Error); ok {
+				response["code"] = kafkaErr.Code
 			}
 		}
-		if err := output.Encode(said); err != nil {
+		if err := output.Encode(response); err != nil {
 			os.Exit(2)
 		}
 	}
 }
 
-func perform(j job) (answer, error) {
+func perform(j job) (result, error) {
 	switch j.Do {
 	case "produce":
 		return produce(j)
@@ -69,16 +69,16 @@ func perform(j job) (answer, error) {
 	case "offset_for_time":
 		found, err := listed(j, *j.Time)
 		if found < 0 {
-			return answer{"offset": nil}, err
+			return result{"offset": nil}, err
 		}
-		return answer{"offset": found}, err
+		return result{"offset": found}, err
 	case "bounds":
 		beginning, err := listed(j, -2)
 		if err != nil {
 			return nil, err
 		}
 		end, err := listed(j, -1)
-		return answer{"beginning": beginning, "end": end}, err
+		return result{"beginning": beginning, "end": end}, err
 	case "create_topic":
 		return createTopic(j)
 	}
@@ -95,7 +95,7 @@ var codecs = map[string]kgo.CompressionCodec{
 
 var acks = map[string]kgo.Acks{"0": kgo.NoAck(), "1": kgo.LeaderAck(), "all": kgo.AllISRAcks()}
 
-func produce(j job) (answer, error) {
+func produce(j job) (result, error) {
 	options := []kgo.Opt{
 		seeds(j),
 		kgo.AllowAutoTopicCreation(),
@@ -143,14 +143,14 @@ func produce(j job) (answer, error) {
 			return nil, err
 		}
 	}
-	return answer{"offsets": offsets}, nil
+	return result{"offsets": offsets}, nil
 }
 
 func seeds(j job) kgo.Opt {
 	return kgo.SeedBrokers(strings.Split(j.Bootstrap, ",")...)
 }
 
-func consume(j job) (answer, error) {
+func consume(j job) (result, error) {
 	from := kgo.NewOffset().AtStart()
 	switch {
 	case j.Offset != nil:
@@ -174,11 +174,11 @@ func consume(j job) (answer, error) {
 		return nil, err
 	}
 	defer client.Close()
-	patience := 20 * time.Second
+	timeout := 20 * time.Second
 	if j.PatienceMs > 0 {
-		patience = time.Duration(j.PatienceMs) * time.Millisecond
+		timeout = time.Duration(j.PatienceMs) * time.Millisecond
 	}
-	wait, cancel := context.WithTimeout(context.Background(), patience)
+	wait, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	records := []record{}
 	for len(records) < j.Count && wait.Err() == nil {
@@ -192,7 +192,7 @@ func consume(j job) (answer, error) {
 			records = append(records, seen(r))
 		}
 	}
-	return answer{"records": records[:min(len(records), j.Count)]}, nil
+	return result{"records": records[:min(len(records), j.Count)]}, nil
 }
 
 func seen(r *kgo.Record) record {
@@ -204,7 +204,7 @@ func seen(r *kgo.Record) record {
 	return record{r.Partition, r.Offset, &moment, text(r.Key), text(r.Value), headers}
 }
 
-// listed asks the partition's leader for the offset at a time; -1 and -2 are the end and the beginning.
+// listed queries the partition's leader for the offset at a time; -1 and -2 are the end and the beginning.
 func listed(j job, moment int64) (int64, error) {
 	client, err := kgo.NewClient(seeds(j))
 	if err != nil {
@@ -217,18 +217,18 @@ func listed(j job, moment int64) (int64, error) {
 	topic.Topic, topic.Partitions = j.Topic, append(topic.Partitions, partition)
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = append(request.Topics, topic)
-	said, err := request.RequestWith(context.Background(), client)
+	response, err := request.RequestWith(context.Background(), client)
 	if err != nil {
 		return 0, err
 	}
-	found := said.Topics[0].Partitions[0]
+	found := response.Topics[0].Partitions[0]
 	if found.Offset < 0 && found.Timestamp != -1 {
 		return 0, fmt.Errorf("no offset, but timestamp %d", found.Timestamp)
 	}
 	return found.Offset, kerr.ErrorForCode(found.ErrorCode)
 }
 
-func createTopic(j job) (answer, error) {
+func createTopic(j job) (result, error) {
 	client, err := kgo.NewClient(seeds(j))
 	if err != nil {
 		return nil, err
@@ -243,11 +243,11 @@ func createTopic(j job) (answer, error) {
 	}
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.TimeoutMillis, request.Topics = 30_000, append(request.Topics, topic)
-	said, err := request.RequestWith(context.Background(), client)
+	response, err := request.RequestWith(context.Background(), client)
 	if err != nil {
 		return nil, err
 	}
-	return answer{}, kerr.ErrorForCode(said.Topics[0].ErrorCode)
+	return result{}, kerr.ErrorForCode(response.Topics[0].ErrorCode)
 }
 
 func bytes(text *string) []byte {

@@ -32,41 +32,41 @@ import org.apache.kafka.common.protocol.Errors;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Kafka's own client, driven by jobs: one JSON object a line on standard input, one JSON answer a line on standard output. */
+/** Kafka's own client, driven by jobs: one JSON object a line on standard input, one JSON result a line on standard output. */
 public final class Client {
     private static final ObjectMapper JSON = new ObjectMapper();
 
     public static void main(String[] arguments) throws Exception {
         BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = input.readLine(); line != null; line = input.readLine()) {
-            ObjectNode answer = JSON.createObjectNode();
+            ObjectNode result = JSON.createObjectNode();
             try {
-                perform(JSON.readTree(line), answer);
+                perform(JSON.readTree(line), result);
             } catch (Exception failure) {
                 Throwable cause = failure instanceof ExecutionException ? failure.getCause() : failure;
-                answer.put("error", cause.toString());
+                result.put("error", cause.toString());
                 if (cause instanceof ApiException) {
-                    answer.put("code", Errors.forException(cause).code());
+                    result.put("code", Errors.forException(cause).code());
                 }
             }
-            System.out.write((JSON.writeValueAsString(answer) + "\n").getBytes(StandardCharsets.UTF_8));
+            System.out.write((JSON.writeValueAsString(result) + "\n").getBytes(StandardCharsets.UTF_8));
             System.out.flush();
         }
     }
 
-    private static void perform(JsonNode job, ObjectNode answer) throws Exception {
+    private static void perform(JsonNode job, ObjectNode result) throws Exception {
         switch (job.get("do").asText()) {
-            case "produce" -> produce(job, answer);
-            case "consume" -> consume(job, answer);
-            case "offset_for_time" -> offsetForTime(job, answer);
-            case "bounds" -> bounds(job, answer);
+            case "produce" -> produce(job, result);
+            case "consume" -> consume(job, result);
+            case "offset_for_time" -> offsetForTime(job, result);
+            case "bounds" -> bounds(job, result);
             case "create_topic" -> createTopic(job);
-            case "configs_round_trip" -> configsRoundTrip(job, answer);
+            case "configs_round_trip" -> configsRoundTrip(job, result);
             default -> throw new IllegalArgumentException("no such job: " + job);
         }
     }
 
-    private static void produce(JsonNode job, ObjectNode answer) throws Exception {
+    private static void produce(JsonNode job, ObjectNode result) throws Exception {
         Map<String, Object> settings = new HashMap<>();
         settings.put("bootstrap.servers", job.get("bootstrap").asText());
         settings.put("compression.type", job.get("codec").asText());
@@ -89,16 +89,16 @@ public final class Client {
             }
             producer.flush();
         }
-        ArrayNode offsets = answer.putArray("offsets");
+        ArrayNode offsets = result.putArray("offsets");
         for (Future<RecordMetadata> one : sent) {
             offsets.add(one.get().offset());
         }
     }
 
-    private static void consume(JsonNode job, ObjectNode answer) {
+    private static void consume(JsonNode job, ObjectNode result) {
         TopicPartition partition = partition(job);
         int count = job.get("count").asInt();
-        ArrayNode records = answer.putArray("records");
+        ArrayNode records = result.putArray("records");
         try (var consumer = consumer(job)) {
             consumer.assign(List.of(partition));
             if (job.has("offset")) {
@@ -110,8 +110,8 @@ public final class Client {
             } else {
                 consumer.seekToEnd(List.of(partition));
             }
-            long patience = job.has("patience_ms") ? job.get("patience_ms").asLong() : 20_000;
-            long deadline = System.nanoTime() + patience * 1_000_000;
+            long timeout = job.has("patience_ms") ? job.get("patience_ms").asLong() : 20_000;
+            long deadline = System.nanoTime() + timeout * 1_000_000;
             while (records.size() < count && System.nanoTime() < deadline) {
                 for (ConsumerRecord<byte[], byte[]> record : consumer.poll(Duration.ofMillis(200))) {
                     if (records.size() < count) {
@@ -134,10 +134,10 @@ public final class Client {
         }
     }
 
-    private static void offsetForTime(JsonNode job, ObjectNode answer) {
+    private static void offsetForTime(JsonNode job, ObjectNode result) {
         try (var consumer = consumer(job)) {
             Optional<OffsetAndTimestamp> found = found(consumer, job);
-            answer.put("offset", found.map(OffsetAndTimestamp::offset).orElse(null));
+            result.put("offset", found.map(OffsetAndTimestamp::offset).orElse(null));
         }
     }
 
@@ -145,11 +145,11 @@ public final class Client {
         return Optional.ofNullable(consumer.offsetsForTimes(Map.of(partition(job), job.get("time").asLong())).get(partition(job)));
     }
 
-    private static void bounds(JsonNode job, ObjectNode answer) {
+    private static void bounds(JsonNode job, ObjectNode result) {
         List<TopicPartition> partition = List.of(partition(job));
         try (var consumer = consumer(job)) {
-            answer.put("beginning", consumer.beginningOffsets(partition).get(partition.get(0)));
-            answer.put("end", consumer.endOffsets(partition).get(partition.get(0)));
+            result.put("beginning", consumer.beginningOffsets(partition).get(partition.get(0)));
+            result.put("end", consumer.endOffsets(partition).get(partition.get(0)));
         }
     }
 
@@ -162,13 +162,13 @@ public final class Client {
         }
     }
 
-    private static void configsRoundTrip(JsonNode job, ObjectNode answer) throws Exception {
+    private static void configsRoundTrip(JsonNode job, ObjectNode result) throws Exception {
         ConfigResource topic = new ConfigResource(ConfigResource.Type.TOPIC, job.get("topic").asText());
         try (Admin admin = admin(job)) {
             Map<String, String> before = configs(admin, topic);
             List<AlterConfigOp> same = new ArrayList<>();
             before.forEach((name, value) -> same.add(new AlterConfigOp(new ConfigEntry(name, value), AlterConfigOp.OpType.SET)));
-            ArrayNode changed = answer.putArray("changed");
+            ArrayNode changed = result.putArray("changed");
             for (List<AlterConfigOp> operations : List.of(same, same.subList(0, 1))) {
                 admin.incrementalAlterConfigs(Map.of(topic, operations)).all().get();
                 configs(admin, topic).forEach((name, value) -> {
@@ -177,7 +177,7 @@ public final class Client {
                     }
                 });
             }
-            answer.put("written", before.size());
+            result.put("written", before.size());
         }
     }
 

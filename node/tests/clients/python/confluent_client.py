@@ -104,8 +104,8 @@ def consume(job):
 def offset_for_time(job):
     consumer = consumer_of(job)
     try:
-        asked = TopicPartition(job["topic"], job["partition"], job["time"])
-        found = consumer.offsets_for_times([asked], timeout=20)[0]
+        query = TopicPartition(job["topic"], job["partition"], job["time"])
+        found = consumer.offsets_for_times([query], timeout=20)[0]
         if found.error:
             raise KafkaException(found.error)
         return {"offset": None if found.offset == OFFSET_END else found.offset}

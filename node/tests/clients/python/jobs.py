@@ -1,4 +1,4 @@
-"""Reads jobs from standard input, one JSON object a line, and prints one JSON answer a line."""
+"""Reads jobs from standard input, one JSON object a line, and prints one JSON result a line."""
 
 import json
 import sys
@@ -6,15 +6,15 @@ import traceback
 
 
 def serve(client):
-    """Answers each job by the function of the module `client` that its `do` names, until the input ends."""
+    """Runs each job with the function of the module `client` that its `do` names, until the input ends."""
     for line in sys.stdin:
         job = json.loads(line)
         try:
-            answer = getattr(client, job["do"])(job)
+            result = getattr(client, job["do"])(job)
         except Exception as error:  # the driver decides what a failure means
             traceback.print_exc()
-            answer = {"error": f"{type(error).__name__}: {error}"}
-        print(json.dumps(answer), flush=True)
+            result = {"error": f"{type(error).__name__}: {error}"}
+        print(json.dumps(result), flush=True)
 
 
 def encoded(text):

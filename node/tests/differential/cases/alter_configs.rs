@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs.
+//! Compares IncrementalAlterConfigs responses with those of Kafka.
 
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ fn alter(kind: i8, name: &str, changes: Value) -> Value {
     json!({ "resources": [{ "resourceType": kind, "resourceName": name, "configs": changes }] })
 }
 
-/// Alters a fresh topic and records the answer and the topic's own configs afterwards.
+/// Alters a new topic, and records the response and the resulting config overrides.
 fn alter_and_describe(run: &mut Run<'_>, version: i16, before: &[(&str, &str)], changes: Value) {
     let name = run.create_topic_with("t", 1, before);
     let answer = run.send(ALTER, version, alter(TOPIC, &name, changes));

@@ -1,4 +1,4 @@
-//! CreatePartitions.
+//! Compares CreatePartitions responses with those of Kafka.
 
 use serde_json::{Value, json};
 

@@ -242,7 +242,7 @@ fn names(cases: &mut Cases<'_>) {
     });
 }
 
-/// Config values as clients might give them, right and wrong.
+/// Valid and invalid config values.
 pub(crate) const CONFIG_VALUES: [(&str, &str); 68] = [
     ("cleanup.policy", "compact,delete"),
     ("cleanup.policy", " delete , compact "),
@@ -372,7 +372,7 @@ fn configs(cases: &mut Cases<'_>) {
 fn with_configs(run: &mut Run<'_>, configs: &Value) {
     let mut wanted = topic(&run.topic("t"), 1, 1);
     wanted["configs"] = configs.clone();
-    // Only what is not a default is recorded: `creates_a_topic` compares the full list once per version.
+    // Records only non-default configs: `creates_a_topic` compares the full list once per version.
     let mut answer = run.quietly(API, 7, body(&json!([wanted])));
     if let Some(list) = answer
         .pointer_mut("/topics/0/configs")

@@ -1,4 +1,4 @@
-//! DeleteRecords.
+//! Compares DeleteRecords responses with those of Kafka.
 
 use serde_json::{Value, json};
 

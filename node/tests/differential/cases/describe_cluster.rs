@@ -1,4 +1,4 @@
-//! DescribeCluster.
+//! Compares DescribeCluster responses with those of Kafka.
 
 use serde_json::json;
 

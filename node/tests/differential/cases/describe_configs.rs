@@ -1,4 +1,4 @@
-//! DescribeConfigs.
+//! Compares DescribeConfigs responses with those of Kafka.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! ElectLeaders.
+//! Compares ElectLeaders responses with those of Kafka.
 
 use serde_json::{Value, json};
 

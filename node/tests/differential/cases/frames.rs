@@ -1,4 +1,4 @@
-//! Frames and headers that are not as they should be: what is answered, and what closes the connection.
+//! Malformed frames and headers: which get a response, and which close the connection.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! Metadata, and the topics that it creates on the way.
+//! Metadata requests and topic auto-creation.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The cases, a file for each API. A case is a short script of requests; what it records is compared.
+//! The cases, one file per API. A case is a short script of requests whose transcripts are compared.
 
 #![expect(
     clippy::too_many_lines,
@@ -41,7 +41,6 @@ use serde_json::{Value, json};
 
 use crate::{run::Run, schema::Schemas};
 
-/// The APIs of this suite.
 const APIS: [&str; 47] = [
     "AddOffsetsToTxn",
     "AddPartitionsToTxn",
@@ -168,7 +167,6 @@ pub(crate) fn timed(schemas: &Schemas) -> Vec<Case> {
 }
 
 impl Cases<'_> {
-    /// Adds one case.
     pub(crate) fn one(
         &mut self,
         api: &'static str,
@@ -185,7 +183,6 @@ impl Cases<'_> {
         });
     }
 
-    /// Adds a case for each of some versions.
     pub(crate) fn versions(
         &mut self,
         api: &'static str,
@@ -209,13 +206,13 @@ impl Cases<'_> {
         self.versions(api, valid, claim, script);
     }
 
-    /// Each name stands for one case.
+    /// Asserts that case names are unique.
     fn check_names(&self) {
         let names: BTreeSet<_> = self.list.iter().map(|case| &case.name).collect();
         assert_eq!(names.len(), self.list.len(), "two cases have the same name");
     }
 
-    /// Each name stands for one case, and each version of each API has one.
+    /// Asserts that case names are unique and that every version of every API has a case.
     fn check(&self) {
         self.check_names();
         for api in APIS {
@@ -226,7 +223,6 @@ impl Cases<'_> {
         }
     }
 
-    /// The valid versions of an API.
     pub(crate) fn valid(&self, api: &str) -> RangeInclusive<i16> {
         self.schemas.api(api).request.valid.clone()
     }
@@ -238,9 +234,7 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The resource type of a group's configs.
 const GROUP: i8 = 32;
-/// An id that no topic has.
 const UNKNOWN_ID: &str = "11111111-2222-4333-8444-555555555555";
-/// The id that means none.
 const ZERO_ID: &str = "00000000-0000-0000-0000-000000000000";
 
 fn snake(name: &str) -> String {
@@ -278,7 +272,7 @@ fn produce_body(topic: &str, id: &Value, partition: i32, records: Value) -> Valu
     })
 }
 
-/// Records what a partition holds: its first offset, its end, and its batches.
+/// Records a partition's start offset, end offset and batches.
 fn log_state(run: &mut Run<'_>, topic: &str, partition: i32) {
     run.send("ListOffsets", 7, list_body(topic, partition, -2));
     run.send("ListOffsets", 7, list_body(topic, partition, -1));

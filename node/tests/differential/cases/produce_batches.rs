@@ -1,4 +1,4 @@
-//! Produce with batches that are broken, strange or at the edge of what is allowed.
+//! Produce with malformed, unusual and borderline batches.
 
 use serde_json::{Value, json};
 
@@ -17,10 +17,10 @@ pub(crate) fn add(cases: &mut Cases<'_>) {
     framing(cases);
 }
 
-/// Sends one `records` field to a fresh topic and records what became of it.
+/// Sends one `records` field to a new topic and records the result.
 pub(super) fn append(run: &mut Run<'_>, version: i16, configs: &[(&str, &str)], records: Value) {
     let name = run.create_topic_with("t", 1, configs);
-    // Kafka never answers a request without records.
+    // Kafka never responds to a request with null records.
     let unsure = records.is_null();
     let request = produce_body(&name, &Value::Null, 0, records);
     if unsure {

@@ -1,4 +1,4 @@
-//! Produce with codecs, timestamps and sizes, up to and past what is allowed.
+//! Produce with codecs, timestamps and sizes at and beyond their limits.
 
 use serde_json::Value;
 

@@ -30,7 +30,7 @@ pub(super) fn await_coordinator(run: &mut Run<'_>) {
         &json!({ "key": "any", "keyType": 1 }),
         is_final,
     );
-    // Takes producer id 0, which `Producer::mask` could not tell from a field's default.
+    // Uses up producer id 0, which `Producer::mask` could not distinguish from a field's default.
     run.exchange_until(INIT, 5, &json!({ "transactionalId": null }), is_final);
     run.settle();
     run.exchange_until("ListTransactions", 0, &json!({}), is_final);

@@ -1,4 +1,4 @@
-//! Edges that clients show, most of them known from public reports against other brokers.
+//! Edge cases with real clients, mostly from public bug reports against other brokers.
 
 mod libraries;
 mod reading;
@@ -12,7 +12,6 @@ use crate::{client::Client, suite::Suite};
 type Verdict = Result<String, String>;
 type Case = fn(&mut Suite) -> Verdict;
 
-/// Runs the cases that are wanted.
 pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
     let cases: [(&str, Case); 22] = [
         (
@@ -78,7 +77,7 @@ pub(crate) fn run(suite: &mut Suite, wanted: &dyn Fn(&str) -> bool) {
     }
 }
 
-/// Runs a step with each client in turn, and gathers what failed.
+/// Runs a step with each client in turn, and collects the failures.
 fn each(
     suite: &mut Suite,
     mut step: impl FnMut(&Suite, &mut dyn Client) -> Result<(), String>,

@@ -1,4 +1,4 @@
-//! What consumers see at the edges of a log.
+//! Consumer behaviour at the start and end of a log.
 
 use std::{sync::mpsc, thread, time::Duration, time::Instant};
 
@@ -10,7 +10,7 @@ use crate::{
     suite::{Suite, now_ms},
 };
 
-/// Each client waits at the end of an empty partition; the broker must hold its fetches, and answer when a record comes.
+/// Each client waits at the end of an empty partition. The broker must delay its fetches, and respond when a record arrives.
 pub(super) fn idle_consumers(suite: &mut Suite) -> Verdict {
     let address = suite.address();
     let mut slowest = 0;
@@ -93,7 +93,7 @@ pub(super) fn out_of_range(suite: &mut Suite) -> Verdict {
     suite.topic("out.of.range", 1, &[]);
     each(suite, |_, client| {
         let mut job = Consume::of("out.of.range", 0, Start::Offset(100), 1);
-        // Libraries return as soon as they have the error; kcat only says it, and stays.
+        // Libraries return on the error; kcat prints it and keeps running.
         job.patience_ms = if client.is_library() { 30_000 } else { 5_000 };
         match client.consume(&job) {
             Ok(records) if records.is_empty() && !client.is_library() => Ok(()),

@@ -1,4 +1,4 @@
-//! Records that other brokers changed, lost or refused.
+//! Records that other brokers changed, lost or rejected.
 
 use super::{Verdict, each, expect, told};
 use crate::{
@@ -82,7 +82,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
         }
         let topic = format!("wild.{}", client.name());
         suite.topic(&topic, 1, &configs);
-        // franz-go's times end in 2262; the others but Java take 0 for none.
+        // franz-go's timestamps end in 2262; the other clients except Java treat 0 as unset.
         let times = match client.name() {
             "java" => times.as_slice(),
             "franz-go" => &times[..5],
@@ -100,7 +100,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
                     .map_err(|e| e.said)?;
                 let mut wanted = records.clone();
                 if client.name() == "franz-go" {
-                    // What it makes of times after 2262.
+                    // Allows for franz-go's handling of timestamps after 2262.
                     let late = wanted
                         .iter_mut()
                         .filter(|record| record.timestamp == Some(i64::MAX / 2));
@@ -120,7 +120,7 @@ pub(super) fn wild_timestamps(suite: &mut Suite) -> Verdict {
     check(suite)
 }
 
-/// Sends records of these times, first all in one batch and then each in its own; returns what must be there.
+/// Sends records with these timestamps, first in one batch and then in one batch each. Returns the expected records.
 fn send_wild(client: &mut dyn Client, topic: &str, times: &[i64]) -> Result<Vec<Record>, String> {
     let record = |time: &i64| Record {
         timestamp: Some(*time),

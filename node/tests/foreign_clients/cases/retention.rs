@@ -1,4 +1,4 @@
-//! Records that leave by themselves.
+//! Time-based retention as clients observe it.
 
 use std::{collections::BTreeSet, thread, time::Duration, time::Instant};
 
@@ -9,8 +9,7 @@ use crate::{
     suite::{Suite, now_ms},
 };
 
-/// A record dated years ahead would keep its segment for ever: by default it is refused, and where the broker's clock
-/// counts, its date does not.
+/// A timestamp years ahead would keep its segment from expiring. It is rejected by default, and ignored with `LogAppendTime`.
 pub(super) fn far_future(suite: &mut Suite) -> Verdict {
     suite.topic("far.future", 1, &[]);
     suite.topic(
@@ -64,7 +63,7 @@ fn await_empty(connection: &mut Connection, topic: &str) -> Result<(), String> {
     }
 }
 
-/// Bursts of records that expire after a second, while a reader asks for the earliest again and again.
+/// Produces bursts of records that expire after a second, while a consumer repeatedly requests the earliest offset.
 pub(super) fn retention(suite: &mut Suite) -> Verdict {
     suite.topic(
         "expiring",
@@ -109,10 +108,10 @@ pub(super) fn retention(suite: &mut Suite) -> Verdict {
     }
     suite.restart_after_kill();
     suite.await_leaders("expiring", 1);
-    // What expires between a client's look-up and its first fetch would be out of range, as it is with Kafka.
+    // An offset that expires between a client's lookup and its first fetch would be out of range, as with Kafka.
     await_empty(&mut suite.raw(), "expiring")?;
     each(suite, |suite, client| {
-        // Dated a little ahead, it outlives the case.
+        // A slightly future timestamp keeps the record from expiring during the case.
         let batch = Batch::of(&[b"new".to_vec()], now_ms() + AHEAD_MS);
         let answer = suite
             .raw()

@@ -1,4 +1,4 @@
-//! Topics as clients make, set and outlive them.
+//! Topic names, auto-creation and configs, through real clients.
 
 use super::{Verdict, each, expect};
 use crate::{

@@ -1,4 +1,4 @@
-//! Requests by hand that no client of today sends, and answers that clients rely on.
+//! Raw requests that no current client sends, and response details that clients rely on.
 
 use std::collections::BTreeMap;
 
@@ -133,7 +133,7 @@ pub(super) fn edges_of_the_log(suite: &mut Suite) -> Verdict {
 pub(super) fn created_then_used(suite: &mut Suite) -> Verdict {
     let batch = Batch::of(&[b"at once".to_vec()], now_ms());
     let mut connection = suite.raw();
-    // Kafka may still be about to lead what it said was created.
+    // Kafka may acknowledge a topic's creation before it leads the partitions.
     let topics = if suite.is_kafka() { 0 } else { 50 };
     for number in 0..topics {
         let topic = format!("created.{number}");

@@ -1,4 +1,4 @@
-//! What applications and operators do with consumer groups.
+//! Consumer group checks: rebalancing, resuming, protocol migration and administration.
 
 use std::collections::BTreeSet;
 

@@ -27,7 +27,7 @@ impl<'a> Topic<'a> {
             .brokers()
             .expect("a response")
             .try_into()
-            .expect("few brokers");
+            .expect("the broker count fits");
         let error = connection.create_replicated(name, (PARTITIONS, brokers), &[]);
         assert_eq!(error.expect("a response"), 0, "creating {name}");
         let topic = Self {

@@ -1,4 +1,4 @@
-//! A broker process under test: started on a folder, ended politely or not, started again.
+//! Configures, starts, stops and kills broker processes.
 
 use std::{
     fs::{self, File},
@@ -35,7 +35,7 @@ impl FlushPolicy {
     }
 }
 
-/// A folder with settings and data on which a broker runs again and again.
+/// A broker's working directory, whose settings and data persist across restarts.
 #[derive(Debug)]
 pub struct Site {
     pub(crate) folder: PathBuf,
@@ -45,7 +45,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// Empties the folder and writes settings for a broker there. What is advertised may be a proxy's address.
+    /// Empties the directory and writes a broker's settings. `advertised` may be a proxy's address.
     pub fn new(folder: &Path, advertised: Option<SocketAddr>, more: &str) -> Self {
         let [address, controller] = free_ports();
         let advertised = advertised.unwrap_or(address);
@@ -71,12 +71,12 @@ impl Site {
         )
     }
 
-    /// Empties the folder and writes these settings there, for a node that listens at an address.
+    /// Empties the directory and writes `settings`, for a node that listens at `address`.
     pub fn with(folder: &Path, address: SocketAddr, settings: &str) -> Self {
         if folder.exists() {
-            fs::remove_dir_all(folder).expect("the folder of an earlier run can be removed");
+            fs::remove_dir_all(folder).expect("the directory of an earlier run can be removed");
         }
-        fs::create_dir_all(folder.join("data")).expect("a folder below target/ can be made");
+        fs::create_dir_all(folder.join("data")).expect("a directory below target/ can be created");
         let data = folder.join("data");
         let settings = format!("{settings}\nlog.dirs={}\n", data.display());
         fs::write(folder.join("server.properties"), settings)
@@ -103,7 +103,7 @@ impl Site {
         self.environment.clone()
     }
 
-    /// Where the broker listens, whatever it advertises.
+    /// The listener's address, which may differ from the advertised one.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -132,7 +132,7 @@ impl Site {
         (status.code(), log.split_off(before))
     }
 
-    /// Where the broker keeps a partition.
+    /// The directory of a partition.
     pub fn partition(&self, topic: &str, partition: i32) -> PathBuf {
         self.folder
             .join("data")
@@ -144,7 +144,7 @@ impl Site {
         self.start_under(&[])
     }
 
-    /// Starts Seedlog as the last argument of another command, which stays in between.
+    /// Starts Seedlog as the child of a wrapper command.
     pub fn start_under(&self, wrapper: &[&str]) -> Process {
         let mut process = self.launch_under(wrapper);
         assert!(
@@ -158,7 +158,7 @@ impl Site {
         process
     }
 
-    /// Starts Seedlog and does not wait: one node of several may need the others.
+    /// Starts Seedlog without waiting, since a node may need its peers to become ready.
     pub fn launch(&self) -> Process {
         self.launch_under(&[])
     }
@@ -180,7 +180,7 @@ impl Site {
         Process::spawn(command.stdout(Stdio::piped()).stderr(self.log_file()))
     }
 
-    /// Starts Apache Kafka from its jars instead: the programs and checks themselves can be checked against it.
+    /// Starts Apache Kafka instead, to validate the test programs and checks themselves.
     pub fn start_kafka(&self, distribution: &Path) -> Process {
         let process = self.launch_kafka(distribution);
         let deadline = Instant::now() + Duration::from_mins(2);
@@ -195,7 +195,7 @@ impl Site {
         process
     }
 
-    /// Starts Apache Kafka, on a folder that is formatted for it first, and does not wait for it.
+    /// Formats the log directory and starts Apache Kafka, without waiting for it.
     pub fn launch_kafka(&self, distribution: &Path) -> Process {
         self.launch_kafka_with(distribution, QUICK_JVM)
     }
@@ -246,7 +246,7 @@ impl Site {
         self.folder.join("server.properties")
     }
 
-    /// Where the broker's log of all its runs is.
+    /// The file with the broker's log output of all runs.
     pub fn log(&self) -> PathBuf {
         self.folder.join("broker.log")
     }
@@ -260,7 +260,7 @@ impl Site {
     }
 }
 
-/// Addresses that nobody listens at.
+/// Returns addresses with unused ports.
 pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
     let held = [(); N].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port"));
     held.map(|listener| {
@@ -275,7 +275,7 @@ pub fn free_ports<const N: usize>() -> [SocketAddr; N] {
 pub struct Process {
     /// The broker, or the wrapper in front of it.
     child: Child,
-    /// The broker itself.
+    /// The broker's process id.
     broker: u32,
     /// Lines of standard output. The mutex keeps `Process` shareable between threads.
     output: Mutex<mpsc::Receiver<String>>,
@@ -333,23 +333,23 @@ impl Process {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Ends it as `kill -9` does: nothing in the process runs any more.
+    /// Kills the broker with SIGKILL.
     pub fn kill(mut self) {
         signal(self.broker, Signal::KILL).expect("the broker ran until now");
         self.child.wait().expect("a killed child can be waited for");
     }
 
-    /// Stops it as a frozen machine does (SIGSTOP): it keeps its connections and answers nothing.
+    /// Pauses the broker with SIGSTOP. Its connections stay open, but it does not respond.
     pub fn pause(&self) {
         signal(self.broker, Signal::STOP).expect("the broker runs");
     }
 
-    /// Lets it go on.
+    /// Resumes a paused broker.
     pub fn resume(&self) {
         signal(self.broker, Signal::CONT).expect("the broker is there");
     }
 
-    /// Asks it to end (SIGTERM) and waits for that.
+    /// Sends SIGTERM and waits for the exit.
     pub fn stop(mut self) -> ExitStatus {
         signal(self.broker, Signal::TERM).expect("the broker ran until now");
         let deadline = Instant::now() + Duration::from_secs(60);
@@ -402,7 +402,7 @@ fn only_child(wrapper: u32) -> u32 {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // The broker first: a wrapper that is gone would leave it behind. A child that was waited for has no number any more.
+        // Kill the broker first, or it would outlive its wrapper. The pid of a reaped child is no longer valid.
         if matches!(self.child.try_wait(), Ok(None)) {
             let _already_gone = signal(self.broker, Signal::KILL);
             let _already_gone = self.child.kill();

@@ -1,4 +1,4 @@
-//! What the suite asks of a client, whichever it is.
+//! The common interface of the third-party clients under test.
 
 use std::{fmt, time::Duration};
 
@@ -18,7 +18,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record of a value alone.
+    /// Creates a record with only a value.
     pub fn of(partition: i32, value: &str) -> Self {
         Self {
             partition,
@@ -63,20 +63,20 @@ pub enum Start {
     Beginning,
 }
 
-/// What to consume.
+/// The parameters of a consume job.
 #[derive(Debug, Clone)]
 pub struct Consume<'a> {
     pub topic: &'a str,
     pub partition: i32,
     pub start: Start,
     pub count: usize,
-    /// The client's limit for an answer and for a partition in it.
+    /// The client's fetch size limit, per response and per partition.
     pub fetch_bytes: Option<i32>,
     pub patience_ms: u64,
 }
 
 impl<'a> Consume<'a> {
-    /// A number of records from a place on, with the client's own limits and enough patience for a loaded machine.
+    /// Consumes `count` records from `start`, with default limits and a timeout that suits a busy machine.
     pub fn of(topic: &'a str, partition: i32, start: Start, count: usize) -> Self {
         Self {
             topic,
@@ -89,7 +89,7 @@ impl<'a> Consume<'a> {
     }
 }
 
-/// What to produce.
+/// The parameters of a produce job.
 #[derive(Debug, Clone, Copy)]
 pub struct Produce<'a> {
     pub topic: &'a str,
@@ -98,10 +98,10 @@ pub struct Produce<'a> {
     pub records: &'a [Record],
 }
 
-/// What a client said instead of an answer.
+/// An error that a client reported.
 #[derive(Debug)]
 pub struct Failure {
-    /// Kafka's error code, where the client tells it.
+    /// Kafka's error code, if the client exposes it.
     pub code: Option<i64>,
     pub said: String,
 }
@@ -120,17 +120,17 @@ impl fmt::Display for Failure {
 
 /// A client library or tool.
 pub trait Client: Send {
-    /// What reports and topics call it.
+    /// The name used in reports and topic names.
     fn name(&self) -> &'static str;
-    /// Whether an application can choose timestamps, and tell empty from null.
+    /// Whether an application can set timestamps, and distinguish empty from null.
     fn is_library(&self) -> bool {
         true
     }
-    /// Produces records and hands back their offsets.
+    /// Produces records and returns their offsets.
     fn produce(&mut self, job: Produce<'_>) -> Result<Vec<i64>, Failure>;
-    /// Produces records with a pause after each, and sends again what fails.
+    /// Produces records with a pause after each, and retries failures.
     fn keep_producing(&mut self, job: Produce<'_>, pace: Duration) -> Result<Vec<i64>, Failure>;
-    /// Consumes records; fewer than wanted when patience ends.
+    /// Consumes records; returns fewer than requested on a timeout.
     fn consume(&mut self, job: &Consume<'_>) -> Result<Vec<Record>, Failure>;
     /// Looks an offset up by time.
     fn offset_for_time(

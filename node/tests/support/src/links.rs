@@ -1,8 +1,7 @@
-//! Proxies between the nodes whose links can be cut one way.
+//! Proxies between nodes that inject one-way network partitions.
 //!
-//! A node says its number in the client id of every request, so a proxy knows from the first frame of a connection whose it
-//! is. A direction that is cut carries nothing until it is whole again, and then all that was held back, as TCP does with
-//! packets that were lost.
+//! A proxy identifies the sending node by the client id in a connection's first frame. A blocked direction delivers nothing until
+//! it heals, and then all delayed bytes, like TCP after packet loss.
 
 use std::{
     collections::BTreeSet,
@@ -32,7 +31,7 @@ impl State {
         self.cut.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until a way is whole.
+    /// Waits until a direction is not blocked.
     fn pass(&self, way: Way) {
         let mut cuts = self.cuts();
         while cuts.contains(&way) {
@@ -45,7 +44,7 @@ impl State {
 }
 
 impl Links {
-    /// Puts a proxy before a listener of a node, where the others reach it.
+    /// Starts a proxy for a node's listener, at the address that the other nodes use.
     pub fn stand_before(&self, (node, listener): (usize, SocketAddr), at: SocketAddr) {
         let proxy = TcpListener::bind(at).expect("a free port");
         let state = Arc::clone(&self.state);
@@ -59,19 +58,19 @@ impl Links {
         });
     }
 
-    /// Cuts the way from one node to another.
+    /// Blocks traffic from one node to another.
     pub fn cut(&self, way: Way) {
         self.state.cuts().insert(way);
     }
 
-    /// Makes all ways whole.
+    /// Unblocks all links.
     pub fn heal(&self) {
         self.state.cuts().clear();
         self.state.changed.notify_all();
     }
 }
 
-/// Passes on what two nodes say to one another.
+/// Relays traffic between two nodes.
 fn join(
     mut caller: TcpStream,
     node: usize,
@@ -103,7 +102,7 @@ fn join(
 fn carry(mut source: TcpStream, mut sink: TcpStream, way: Way, state: &State) {
     let mut buffer = vec![0; 64 * 1024];
     while let Ok(size) = source.read(&mut buffer) {
-        // An end is news as well.
+        // A blocked link also delays the close.
         state.pass(way);
         if size == 0 || sink.write_all(&buffer[..size]).is_err() {
             break;

@@ -24,7 +24,7 @@ impl Disk {
     }
 }
 
-/// What the name server appends to a name to make it canonical.
+/// The suffix of canonical names.
 pub const DOMAIN: &str = ".cluster.test";
 
 /// The name server of some nodes. It fails for every name in `.test` that is not set.

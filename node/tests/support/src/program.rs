@@ -23,7 +23,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Starts all programs; what they print for people goes to files in `logs`.
+    /// Starts all programs. Their diagnostics go to files in `logs`.
     pub fn all(tools: &Path, bootstrap: &str, logs: &Path) -> Vec<Self> {
         let sources = crate::paths::workspace().join("node/tests/clients");
         let python = |program: &str| {
@@ -106,7 +106,7 @@ impl Program {
             .read_line(&mut line)
             .map_err(|e| format!("the program ended: {e}"))?;
         let answer: Value =
-            serde_json::from_str(&line).map_err(|e| format!("the program said {line:?}: {e}"))?;
+            serde_json::from_str(&line).map_err(|e| format!("the program printed {line:?}: {e}"))?;
         match answer.get("error") {
             Some(error) => Err(Failure {
                 code: answer["code"].as_i64(),

@@ -1,4 +1,4 @@
-//! A proxy that passes everything on and records what producers sent, as it stood on the wire.
+//! A transparent proxy that records the bytes of produced batches.
 
 use std::{
     collections::BTreeMap,
@@ -37,7 +37,7 @@ impl Proxy {
         let (broker, record) = (Arc::clone(&proxy.broker), Arc::clone(&proxy.record));
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                // A broker that is down looks to the client as it is: the connection closes.
+                // If the broker is down, the client's connection closes.
                 let _closed = broker.get().map(|&broker| connect(client, broker, &record));
             }
         });
@@ -56,7 +56,7 @@ impl Proxy {
             .expect("the proxy leads to one broker");
     }
 
-    /// Hands out what was recorded since the last call.
+    /// Returns the traffic recorded since the last call.
     pub fn take(&self) -> Record {
         std::mem::take(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }

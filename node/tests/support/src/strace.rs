@@ -1,4 +1,4 @@
-//! What a process asked of the kernel, from the output of `strace -f -ttt -yy -xx -o FILE`.
+//! Parses system calls from the output of `strace -f -ttt -yy -xx -o FILE`.
 
 use std::{
     collections::HashMap,
@@ -16,7 +16,7 @@ pub fn start(site: &Site, filter: &str, output: &Path) -> Process {
     ])
 }
 
-/// One system call. `start` and `end` are places in the trace: strace writes them in the order in which it saw them.
+/// One system call. `start` and `end` are line numbers in the trace, which is in the order that strace observed.
 #[derive(Debug)]
 pub struct Call {
     pub start: usize,
@@ -26,7 +26,7 @@ pub struct Call {
     result: String,
 }
 
-/// Reads a trace; calls that were cut by others are put together, and those that never ended are left out.
+/// Parses a trace. Joins calls that strace split across lines, and omits those that never returned.
 pub fn read(trace: &str) -> Vec<Call> {
     let mut begun: HashMap<&str, (usize, String)> = HashMap::new();
     let mut calls = Vec::new();
@@ -55,7 +55,7 @@ pub fn read(trace: &str) -> Vec<Call> {
     calls
 }
 
-/// Takes `name(arguments) = result` apart; signals and exits are none.
+/// Parses `name(arguments) = result`. Returns `None` for signals and exits.
 fn call(start: usize, end: usize, text: &str) -> Option<Call> {
     let (name, rest) = text.split_once('(')?;
     let (arguments, result) = rest
@@ -75,7 +75,7 @@ fn call(start: usize, end: usize, text: &str) -> Option<Call> {
 }
 
 impl Call {
-    /// What the kernel answered; negative for errors.
+    /// The return value; negative for errors.
     pub fn result(&self) -> i64 {
         let digits = self.result.split(['<', ' ']).next().unwrap_or_default();
         digits.parse().unwrap_or(-1)
@@ -111,7 +111,7 @@ impl Call {
         self.arguments.contains(flag)
     }
 
-    /// The bytes of all quoted arguments, one after the other, as far as the kernel took them.
+    /// The concatenated bytes of all quoted arguments, up to the length that the kernel accepted.
     pub fn bytes(&self) -> Vec<u8> {
         let mut quoted = self
             .arguments
@@ -131,7 +131,7 @@ impl Call {
     }
 }
 
-/// What strace says in angle brackets about the descriptor in front. A socket's own arrow is part of it.
+/// Returns the `<…>` annotation of the leading descriptor, which for a socket contains `->`.
 fn annotation(text: &str) -> Option<String> {
     let (number, rest) = text.split_once('<')?;
     number

@@ -1,4 +1,4 @@
-//! What tests need and `cargo` cannot bring: the scripts in `.ci` install it below `target/`.
+//! Installs non-Cargo test dependencies below `target/`, with the scripts in `.ci`.
 
 use std::{
     path::PathBuf,
@@ -7,7 +7,7 @@ use std::{
 
 use crate::paths;
 
-/// Runs one of the scripts and hands back the folder that it filled.
+/// Runs an install script and returns its output directory.
 pub fn install(script: &str, folder: &str) -> PathBuf {
     let script = paths::workspace().join(".ci").join(script);
     let output = Command::new(&script)

@@ -1,4 +1,4 @@
-//! Three nodes as processes of their own, each a broker and a controller.
+//! A test cluster of three processes, each a broker and a controller.
 
 use std::{
     fs,
@@ -23,7 +23,6 @@ pub const WITH_ACLS: &str = "listener.security.protocol.map=PLAINTEXT:SASL_PLAIN
     org.apache.kafka.common.security.plain.PlainLoginModule required user_admin=\"secret\" user_alice=\"secret\";\n\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin;User:ANONYMOUS\n";
 
-/// A node, running or not.
 #[derive(Debug)]
 struct Node {
     site: Site,
@@ -34,11 +33,11 @@ struct Node {
 #[derive(Debug)]
 pub struct Trio {
     nodes: Vec<Node>,
-    /// The topics that were made, with their numbers of partitions.
+    /// The created topics and their partition counts.
     topics: Vec<(String, i32)>,
 }
 
-/// Where clients find the nodes, by id from 1 on.
+/// The client addresses of the nodes, in order of id from 1.
 pub type Addresses = Vec<SocketAddr>;
 
 impl Trio {
@@ -49,7 +48,7 @@ impl Trio {
 
     /// Like [`Self::new`], with more lines for `server.properties`, in which `$ID` is the node id.
     pub fn with(folder: &Path, session_timeout_ms: u64, links: Option<&Links>, more: &str) -> Self {
-        // Six for proxies: whatever is bound to just any free port could take that of a node.
+        // Six are reserved for proxies, which could otherwise bind a port meant for a node.
         let ports: [SocketAddr; 15] = free_ports();
         let own = |id: usize, listener: usize| ports[3 * (id - 1) + listener];
         let seen = |id: usize, listener: usize| match links {
@@ -78,7 +77,7 @@ impl Trio {
                 own(id, 0),
                 inside[id - 1],
                 voters.join(","),
-                // As the defaults are to each other.
+                // The ratio of the defaults.
                 session_timeout_ms * 2 / 9
             );
             Node {
@@ -92,19 +91,19 @@ impl Trio {
         }
     }
 
-    /// Starts all nodes and makes the topic.
+    /// Starts all nodes and creates the load's topic.
     pub fn begin(&mut self) {
         self.start(&[1, 2, 3]);
-        // Small segments, so that failures also meet rolls.
+        // Small segments, so that some failures interrupt a roll.
         self.create(TOPIC, PARTITIONS, &[("segment.bytes", "1048576")]);
     }
 
-    /// Makes a topic of three replicas, and waits until all are in sync.
+    /// Creates a topic with three replicas, and waits for a full ISR.
     pub fn create(&mut self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let mut connection = Connection::open(self.addresses()[0]).expect("a ready broker accepts");
         let error = connection
             .create_replicated(topic, (partitions, 3), configs)
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(error, 0, "creating {topic}");
         self.topics.push((topic.to_owned(), partitions));
         self.await_in_sync();
@@ -193,7 +192,7 @@ impl Trio {
         process.expect("the node runs")
     }
 
-    /// Ends nodes as `kill -9` does.
+    /// Kills nodes with SIGKILL.
     pub fn kill(&mut self, ids: &[usize]) {
         for id in ids {
             let process = self.nodes[id - 1].process.take();
@@ -201,7 +200,7 @@ impl Trio {
         }
     }
 
-    /// Asks a node to end, and waits for it.
+    /// Shuts a node down cleanly and waits for its exit.
     pub fn stop(&mut self, id: usize) -> ExitStatus {
         let process = self.nodes[id - 1].process.take();
         process.expect("the node runs").stop()
@@ -215,13 +214,13 @@ impl Trio {
         self.process(id).resume();
     }
 
-    /// Where the partitions are, as the first node that answers knows it.
+    /// The metadata of the load's topic, from the first node that responds.
     pub fn places(&self) -> Option<Places> {
         let mut addresses = self.addresses().into_iter();
         addresses.find_map(|address| places_at(address).ok())
     }
 
-    /// A partition's leader, once all that answer agree on it.
+    /// A partition's leader, once all responding nodes agree on it.
     pub fn leader(&self, partition: i32) -> usize {
         self.wait_for("a leader", || {
             let place = self.places()?.partitions.get(&partition)?.clone();
@@ -229,7 +228,7 @@ impl Trio {
         })
     }
 
-    /// Waits until every replica of every partition is in sync, as every running node knows it.
+    /// Waits until every running node reports a full ISR for every partition.
     pub fn await_in_sync(&self) {
         let whole = |place: &Place| place.leader.is_some() && place.in_sync.len() == 3;
         self.wait_for("all replicas to be in sync", || {
@@ -247,7 +246,7 @@ impl Trio {
         });
     }
 
-    /// Looks again and again until something is there.
+    /// Polls until the closure returns a value.
     pub fn wait_for<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         let deadline = Instant::now() + Duration::from_secs(120);
         loop {
@@ -268,7 +267,7 @@ impl Trio {
     pub fn log_bytes(&self, id: usize, partition: i32) -> Vec<u8> {
         let folder = self.nodes[id - 1].site.partition(TOPIC, partition);
         let mut segments: Vec<_> = fs::read_dir(&folder)
-            .expect("the partition has a folder")
+            .expect("the partition has a directory")
             .map(|entry| entry.expect("an entry").path())
             .filter(|file| file.extension().is_some_and(|ours| ours == "log"))
             .collect();
@@ -278,12 +277,12 @@ impl Trio {
     }
 }
 
-/// Asks one node where the partitions of the load are.
+/// Requests the metadata of the load's topic from one node.
 pub fn places_at(address: SocketAddr) -> std::io::Result<Places> {
     places_of(TOPIC, address)
 }
 
-/// Asks one node where the partitions of a topic are.
+/// Requests a topic's metadata from one node.
 pub fn places_of(topic: &str, address: SocketAddr) -> std::io::Result<Places> {
     debug_assert_eq!(address.ip(), Ipv4Addr::LOCALHOST);
     Connection::open(address)?.places(topic, Duration::from_millis(500))

@@ -1,4 +1,4 @@
-//! Requests that only the active controller decides on, sent to others: brokers hand them on, controllers say who decides.
+//! Admin requests at nodes other than the active controller: brokers forward them, and standby controllers name the active one.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What brokers ask the controller: to be registered, to be heard of, to change who is in sync. Asked for ghosts.
+//! BrokerRegistration, BrokerHeartbeat and AlterPartition, sent on behalf of fake brokers.
 
 use serde_json::{Value, json};
 
@@ -36,7 +36,7 @@ fn registrations(cases: &mut Cases<'_>) {
         "registered_once_and_again",
         |run, version| {
             let own = run.cluster_id();
-            // An id of its own: nothing was heard of it before.
+            // A broker id that the controller has never seen.
             let id = 20 + i32::from(version);
             let body = registration(&own, id, 1);
             let mut epochs = Vec::new();
@@ -67,7 +67,7 @@ fn registrations(cases: &mut Cases<'_>) {
         wrong(&|body| body["clusterId"] = "another".into());
         wrong(&|body| body["features"] = json!([]));
         wrong(&|body| {
-            // One is the feature of Kafka's records, the other that of Seedlog's.
+            // One is Kafka's metadata version feature, the other Seedlog's.
             for feature in [0, 1] {
                 body["features"][feature]["maxSupportedVersion"] = 0.into();
             }
@@ -150,7 +150,7 @@ fn heartbeats(cases: &mut Cases<'_>) {
     );
 }
 
-/// An in-sync set for partition 0, proposed by a ghost.
+/// An ISR for partition 0, proposed by a fake broker.
 struct Proposal<'a> {
     epoch: i64,
     topic: &'a Value,
@@ -315,7 +315,7 @@ fn alterations(cases: &mut Cases<'_>) {
                     ..sound()
                 },
             );
-            // Last, since a refusal of a member moves the partition epoch on: one for each partition.
+            // Rejecting an ISR member bumps the partition epoch, so these run last, one per partition.
             for (partition, isr) in [
                 (2, &[(GHOST, epoch - 1), (1, -1)]),
                 (3, &[(GHOST, epoch), (1, 999_999)]),

@@ -1,4 +1,4 @@
-//! Elections that are asked for, and what becomes of partitions whose brokers go. The brokers that go are ghosts.
+//! ElectLeaders, and the elections that follow the loss of a (fake) broker.
 
 use serde_json::json;
 
@@ -26,7 +26,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                 election(0, &[(&name, &[0, 1, 2, 3])]),
             );
             run.beat(GHOST, epoch, false);
-            // It is back, but nothing is known of what it has.
+            // The broker is back, but the state of its log is unknown.
             run.send("ElectLeaders", version, election(0, &[(&name, &[0, 1])]));
             places(run, &name, &[(1, 1, 1), (1, 0, 1), (2, 0, 2)]);
         },
@@ -91,7 +91,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             );
             run.await_leaders(&name, &[&[GHOST, 1, 2]]);
             let id = run.topic_id(&name);
-            // The leader says that it alone is in sync, and goes.
+            // The leader shrinks the ISR to itself, and then goes offline.
             let partition = json!({
                 "partitionIndex": 0, "leaderEpoch": 0, "partitionEpoch": 0,
                 "newIsrWithEpochs": [{ "brokerId": GHOST, "brokerEpoch": epoch }],

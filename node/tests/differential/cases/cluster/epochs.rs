@@ -1,4 +1,4 @@
-//! Leader epochs: what a request says of the present one, and where records of earlier ones end.
+//! Leader epochs: validation of a request's current epoch, and the end offsets of earlier epochs.
 
 use serde_json::{Value, json};
 
@@ -32,7 +32,7 @@ fn end_body(topic: &str, current: i32, epoch: i32) -> Value {
     json!({ "replicaId": -1, "topics": [{ "topic": topic, "partitions": [partition] }] })
 }
 
-// To come to epoch 4 takes a while, so each of these asks in every version.
+// Reaching epoch 4 is slow, so each case covers all versions.
 pub(super) fn add(cases: &mut Cases<'_>) {
     cases.one(
         "OffsetForLeaderEpoch",
@@ -135,7 +135,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             let mut body = fetch_body(&name, &id, 0, 2);
             body["sessionEpoch"] = 0.into();
             let session = run.send("Fetch", 18, body.clone())["sessionId"].clone();
-            // A new leader that does not know the high watermark yet begins with a lower one, and the session tells that.
+            // A new leader starts with a stale, lower high watermark, which the fetch session would report.
             run.await_visible(&name, 0, 2, 2);
             run.depose(1);
             run.await_places(&name, LED_BY_2);

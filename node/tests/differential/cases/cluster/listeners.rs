@@ -1,4 +1,4 @@
-//! What is told of brokers depends on the listener that is asked.
+//! The broker endpoints in a response depend on the listener that received the request.
 
 use serde_json::json;
 
@@ -18,7 +18,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         |run| {
             let name = run.place("t", &[&[1, 2]], &[]);
             let id = run.topic_id(&name);
-            // The follower has taken up its copy once it has this.
+            // Once this batch is replicated, the follower has opened its replica.
             run.produce(&name, 0, &Batch::with_records(1));
             for node in [2, 3] {
                 run.at_inside(node);

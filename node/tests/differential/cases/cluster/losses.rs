@@ -1,4 +1,4 @@
-//! Fewer replicas in sync than a topic wants, and in the end a broker that stops in good order.
+//! Partitions below `min.insync.replicas`, and finally a controlled shutdown.
 
 use serde_json::{Value, json};
 
@@ -15,17 +15,17 @@ fn deletion(name: &str, offset: i64, timeout_ms: i32) -> Value {
     json!({ "timeoutMs": timeout_ms, "topics": [{ "name": name, "partitions": [partition] }] })
 }
 
-/// Records what producers, readers and followers are told of partition 0 at node 1, where the high watermark ends up at `visible`.
+/// Records node 1's responses to producers, consumers and followers of partition 0, whose high watermark ends at `visible`.
 fn service(run: &mut Run<'_>, name: &str, visible: i64) {
     service_within(run, name, visible, 300);
 }
 
-/// The same, where a write has so long to be committed.
+/// Like `service`, with a timeout for committing a write.
 fn service_within(run: &mut Run<'_>, name: &str, visible: i64, timeout_ms: i32) {
     for acks in [-1, 1] {
         let mut body = produce_body(name, &Value::Null, 0, Batch::with_records(1).hex());
         body["acks"] = acks.into();
-        // One that waits for nobody else always succeeds, but a flush may take its time.
+        // acks=1 always succeeds, but its flush may be slow.
         let patience = if acks == 1 { 30_000 } else { timeout_ms };
         body["timeoutMs"] = patience.into();
         run.send("Produce", 9, body);
@@ -60,10 +60,10 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         service(run, &name, 1);
         run.beat(GHOST, epoch, true);
         places(run, &name, &[(1, 0, 1)]);
-        // The leader goes by its own view, which Kafka brings up to date after what it tells others.
+        // Kafka updates the leader's own state after the metadata that it serves.
         run.settle();
         service(run, &name, 1);
-        // The leader is elected anew; it still is the only one.
+        // The leader is re-elected, as it is still the only candidate.
         run.depose(1);
         places(run, &name, &[(1, 2, 1)]);
         run.await_served(&name, 0, 1);
@@ -117,7 +117,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
                     run.await_served(&name, 0, 1);
                     service_within(run, &name, 5, 30_000);
                 } else {
-                    // With a minimum of two it was eligible still.
+                    // With `min.insync.replicas=2` it was still eligible.
                     places(run, &name, &[(1, 2, 1)]);
                     run.await_served(&name, 0, 1);
                     service(run, &name, 1);

@@ -1,4 +1,4 @@
-//! Cases for three nodes. Node 1 leads the quorum; who leads a partition is said by its assignment.
+//! Cases for three nodes. Node 1 leads the quorum; manual assignments determine partition leaders.
 
 mod admin;
 mod controller;
@@ -31,7 +31,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     placement::add(cases);
     losses::add(cases);
     coordinators::add(cases);
-    // Nothing can follow these.
+    // These must run last.
     losses::add_a_stop(cases);
     quorum::add_newer_epochs(cases);
 }
@@ -44,8 +44,8 @@ fn election(kind: i8, topics: &[(&str, &[i32])]) -> Value {
     json!({ "electionType": kind, "topicPartitions": topics, "timeoutMs": 30_000 })
 }
 
-/// Records what every node knows of a topic's partitions, once each has the leader, the epoch and the number of replicas in sync
-/// that are given, and the right brokers serve.
+/// Records every node's metadata for a topic, once it shows the expected live brokers and each partition's `wanted` leader, epoch
+/// and ISR size.
 fn places(run: &mut Run<'_>, name: &str, wanted: &[(i32, i32, usize)]) {
     let body = json!({ "topics": [{ "name": name }], "allowAutoTopicCreation": false });
     let serving = run.serving();

@@ -1,4 +1,4 @@
-//! Where replicas go: factors, assignments and racks. Which broker gets what is left to chance.
+//! Replica placement: replication factors, assignments and racks. The choice of brokers is random and is not compared.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,5 @@
-//! The quorum on its own listener: who is refused there, and what each node says of the leader. Nothing here begins an epoch.
+//! Raft requests on the controller listener: their errors, and the leader that each node reports. Only the last cases start
+//! epochs.
 
 use serde_json::{Value, json};
 
@@ -8,7 +9,6 @@ use crate::{normalise::METADATA_ID, run::Run};
 const METADATA: &str = "__cluster_metadata";
 const NODES: [usize; 3] = [1, 2, 3];
 
-/// What the quorum says of itself.
 fn quorum(run: &mut Run<'_>) -> Value {
     let partition = json!({ "partitionIndex": 0 });
     let body = json!({ "topics": [{ "topicName": METADATA, "partitions": [partition] }] });
@@ -16,18 +16,18 @@ fn quorum(run: &mut Run<'_>) -> Value {
     answer["topics"][0]["partitions"][0].take()
 }
 
-/// The epoch of the quorum's leader, from which the epochs in answers are counted.
+/// Returns the quorum's leader epoch. Epochs in responses are recorded relative to it.
 fn epoch(run: &mut Run<'_>) -> i64 {
     run.names.quorum_epoch = quorum(run)["leaderEpoch"].as_i64();
     run.names.quorum_epoch.expect("node 1 leads the quorum")
 }
 
-/// A question about the metadata log, with another topic or partition on request.
+/// A request body for one partition of the metadata topic.
 fn about(cluster_id: &Value, partition: Value) -> Value {
     json!({ "clusterId": cluster_id, "topics": [{ "topicName": METADATA, "partitions": [partition] }] })
 }
 
-/// A vote's partition, for a candidate that votes here; its directory is told where the quorum knows it.
+/// The partition entry of a Vote request from a voter, with its directory id if the quorum knows it.
 fn candidate(run: &mut Run<'_>, id: i32) -> Value {
     let quorum = quorum(run);
     let voters = quorum["currentVoters"].as_array().into_iter().flatten();
@@ -36,7 +36,7 @@ fn candidate(run: &mut Run<'_>, id: i32) -> Value {
     json!({ "partitionIndex": 0, "replicaId": id, "replicaDirectoryId": directory })
 }
 
-/// The candidate stands in an epoch, with a log that ends in another one.
+/// A Vote request in `epoch`, from a candidate whose log ends at `last`.
 fn vote(cluster_id: &Value, candidate: &Value, epoch: i64, last: (i64, i64)) -> Value {
     let mut partition = candidate.clone();
     partition["replicaEpoch"] = epoch.into();
@@ -58,8 +58,8 @@ pub(super) fn add(cases: &mut Cases<'_>) {
     following(cases);
 }
 
-/// Requests that begin epochs, so that nobody leads for a while: for the end. Node 2 is asked, which itself waits for a minute
-/// before it stands for election.
+/// Requests that start new epochs and leave the quorum leaderless for a while, so they run last. They go to node 2, which waits a
+/// minute before it becomes a candidate.
 pub(super) fn add_newer_epochs(cases: &mut Cases<'_>) {
     cases.one("Vote", 2, "newer_epochs_and_who_leads_in_them", |run| {
         let epoch = epoch(run);
@@ -185,7 +185,7 @@ fn elections(cases: &mut Cases<'_>) {
                     run.send(api, version, leader(&json!("another"), 1, epoch));
                     run.send(api, version, leader(&Value::Null, 1, epoch - 1));
                     run.send(api, version, leader(&own, 2, epoch - 1));
-                    // A leader of this epoch that is none ends Kafka's process, so nobody is told of one.
+                    // Announcing a false leader for the current epoch crashes Kafka, so that is not tested.
                     run.send(api, version, leader(&own, 1, epoch - 1));
                 }
             },

@@ -1,4 +1,4 @@
-//! What a leader tells its followers, and readers of what followers have. The follower is a ghost: it fetches what the case says.
+//! Follower fetches and their effect on consumers. The follower is a fake broker, whose fetches the case sends.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use crate::{batch::Batch, ghosts::follower_fetch, run::Run};
 
 const GHOST: i32 = 7;
 
-/// A topic of node 1 and a ghost with two records, of which the ghost has none.
+/// A topic on node 1 and a fake broker, with two unreplicated records.
 fn filled(run: &mut Run<'_>) -> (i64, String, Value) {
     let epoch = run.enlist(GHOST);
     let name = run.place("t", &[&[1, GHOST]], &[]);

@@ -1,4 +1,4 @@
-//! Requests that wait while something happens to their partition.
+//! Delayed Produce and Fetch requests whose partition changes while they wait.
 
 use serde_json::{Value, json};
 
@@ -6,10 +6,10 @@ use super::super::{Cases, fetch_body, list_body, produce_body};
 use crate::{batch::Batch, ghosts::follower_fetch, run::Run};
 
 const GHOST: i32 = 7;
-/// Longer than any case takes: what is answered was answered for its own reason.
+/// Longer than any case, so that no response is caused by a timeout.
 const LONG_MS: i32 = 60_000;
 
-/// A produce that waits for the ghost.
+/// A Produce request that waits for the fake broker.
 fn produced(name: &str) -> Value {
     let mut body = produce_body(name, &Value::Null, 0, Batch::with_records(1).hex());
     body["timeoutMs"] = LONG_MS.into();
@@ -48,7 +48,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
             follower_fetch(12, (GHOST, epoch), &name, &id, 1),
         );
         run.end(waiting);
-        // Who is not in sync any more is not waited for.
+        // The leader stops waiting for a replica that leaves the ISR.
         let waiting = run.begin("Produce", 9, produced(&name));
         appended(run, &name, 2);
         run.beat(GHOST, epoch, true);
@@ -75,7 +75,7 @@ pub(super) fn add(cases: &mut Cases<'_>) {
         let name = run.place("t", &[&[1, 2]], &[]);
         let id = run.topic_id(&name);
         let waiting = run.begin("Fetch", 18, waiting_fetch(&name, &id, 0));
-        // Over another connection: nothing else says that the broker has it.
+        // The request uses another connection, so there is no signal that the broker has received it.
         run.pause(std::time::Duration::from_millis(200));
         let body = json!({ "timeoutMs": 30_000, "topics": [{ "name": name }] });
         run.at(1).quietly("DeleteTopics", 6, body);

@@ -1,4 +1,4 @@
-//! What a broker says that does not lead the partition, or has no replica of it.
+//! Requests to a broker that is not the partition's leader, or not a replica.
 
 use serde_json::{Value, json};
 

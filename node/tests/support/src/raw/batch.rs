@@ -1,8 +1,8 @@
-//! Record batches by hand.
+//! Encodes and decodes record batches, independently of the broker's codec.
 
 use super::bytes::{Input, Output, count};
 
-/// A record batch as it stands on the wire.
+/// A record batch in wire format.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     pub bytes: Vec<u8>,
@@ -11,7 +11,7 @@ pub struct Batch {
 impl Batch {
     /// Makes an uncompressed batch without keys; each value is one record, and all share a timestamp.
     pub fn of(values: &[Vec<u8>], timestamp: i64) -> Self {
-        let last = i32::try_from(values.len()).expect("few records") - 1;
+        let last = i32::try_from(values.len()).expect("the record count fits") - 1;
         let mut checked = Output::default();
         checked
             .i16(0)
@@ -47,7 +47,7 @@ impl Batch {
         Self { bytes: out.bytes }
     }
 
-    /// Cuts records into batches; a partial one at the end is left out.
+    /// Splits a `records` field into batches, ignoring a partial one at the end.
     pub fn split(mut records: &[u8]) -> Vec<Self> {
         let mut out = Vec::new();
         while let Some(length) = records.get(8..12) {
@@ -64,7 +64,7 @@ impl Batch {
         out
     }
 
-    /// What a broker must keep as the producer wrote it.
+    /// The bytes that a broker must not modify.
     pub fn kept_bytes(&self) -> &[u8] {
         &self.bytes[16..]
     }
@@ -94,7 +94,7 @@ impl Batch {
         assert_eq!(
             crc32c::crc32c(&self.bytes[21..]),
             crc,
-            "the batch at {} is damaged",
+            "the batch at {} is corrupt",
             self.base_offset()
         );
         let mut input = Input::of(&self.bytes[57..]);

@@ -1,4 +1,4 @@
-//! The protocol's plain types: integers, texts, variable-length integers.
+//! The protocol's primitive types: integers, strings and varints.
 
 /// A body under construction.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ impl<'a> Input<'a> {
     }
 
     pub(super) fn array<const N: usize>(&mut self) -> [u8; N] {
-        self.take(N).try_into().expect("as many bytes as asked for")
+        self.take(N).try_into().expect("the requested number of bytes")
     }
 
     pub fn i16(&mut self) -> i16 {
@@ -80,7 +80,7 @@ impl<'a> Input<'a> {
         Some(String::from_utf8(self.take(size).to_vec()).expect("names are UTF-8"))
     }
 
-    /// A variable-length integer without a sign.
+    /// Reads an unsigned varint.
     pub fn uvarint(&mut self) -> u64 {
         let mut value = 0;
         for shift in (0..).step_by(7) {
@@ -99,7 +99,6 @@ impl<'a> Input<'a> {
     }
 }
 
-/// A length as the protocol has it.
 pub(super) fn count(size: usize) -> i32 {
     i32::try_from(size).expect("a small request")
 }

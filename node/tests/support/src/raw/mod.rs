@@ -1,5 +1,5 @@
-//! Kafka's protocol by hand, on one blocking socket: independent of the broker's own code, and of any client's.
-//! Only [`Connection::call`] uses the core's codec.
+//! A minimal Kafka client on one blocking socket, independent of the broker's code and of any client library. Only
+//! [`Connection::call`] uses the core's codec.
 
 mod batch;
 mod bytes;
@@ -21,7 +21,7 @@ pub use self::{
     frames::{Reply, framed},
 };
 
-/// An answer for one partition.
+/// The Fetch response for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fetched {
     pub error: i16,
@@ -48,13 +48,13 @@ impl Connection {
         })
     }
 
-    /// The port of this end.
+    /// The local port.
     pub fn port(&self) -> u16 {
         let address = self.stream.local_addr();
         address.expect("a connected socket has an address").port()
     }
 
-    /// Sends a request and hands back its correlation id.
+    /// Sends a request and returns its correlation id.
     pub fn send(&mut self, api: i16, version: i16, body: &[u8]) -> io::Result<i32> {
         self.correlation += 1;
         let mut frame = Output::default();
@@ -68,7 +68,7 @@ impl Connection {
         Ok(self.correlation)
     }
 
-    /// Waits for the next answer: its correlation id and body.
+    /// Waits for the next response; returns its correlation id and body.
     pub fn receive(&mut self) -> io::Result<(i32, Vec<u8>)> {
         let mut body = self.read_frame()?;
         let correlation = Input::of(&body).i32();
@@ -79,16 +79,16 @@ impl Connection {
     fn ask(&mut self, api: i16, version: i16, body: &Output) -> io::Result<Vec<u8>> {
         let sent = self.send(api, version, &body.bytes)?;
         let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "answers keep the order of requests");
+        assert_eq!(answered, sent, "responses are in request order");
         Ok(body)
     }
 
-    /// Whether the broker knows itself yet.
+    /// Whether the broker's metadata lists a broker yet.
     pub fn has_broker(&mut self) -> bool {
         self.brokers().is_ok_and(|count| count > 0)
     }
 
-    /// How many brokers that serve it knows.
+    /// The number of live brokers in the metadata.
     pub fn brokers(&mut self) -> io::Result<usize> {
         let answer = self.ask(3, 1, Output::default().i32(0))?;
         Ok(usize::try_from(Input::of(&answer).i32()).unwrap_or(0))
@@ -118,7 +118,7 @@ impl Connection {
         Ok(names)
     }
 
-    /// Waits until there is something to read, the end of the connection included.
+    /// Waits until the socket is readable or closed.
     pub fn wait(&self, patience: Duration) -> io::Result<bool> {
         self.stream.set_read_timeout(Some(patience))?;
         let peeked = self.stream.peek(&mut [0]);
@@ -138,18 +138,18 @@ impl Connection {
         }
     }
 
-    /// Asks where the partitions of a topic are; nothing is known of one that does not answer in time.
+    /// Requests a topic's metadata. Fails if the broker does not respond in time.
     pub fn places(&mut self, topic: &str, patience: Duration) -> io::Result<Places> {
         let sent = self.send(3, 1, &Output::default().i32(1).text(topic).bytes)?;
         if !self.wait(patience)? {
             return Err(io::ErrorKind::TimedOut.into());
         }
         let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "answers keep the order of requests");
+        assert_eq!(answered, sent, "responses are in request order");
         Ok(Places::read(&body))
     }
 
-    /// Creates a topic; the answer is Kafka's error code.
+    /// Creates a topic and returns the error code.
     pub fn create_topic(
         &mut self,
         topic: &str,
@@ -159,7 +159,7 @@ impl Connection {
         self.create_replicated(topic, (partitions, 1), configs)
     }
 
-    /// Creates a topic of so many partitions and replicas.
+    /// Creates a topic with the given partition count and replication factor.
     pub fn create_replicated(
         &mut self,
         topic: &str,
@@ -179,7 +179,7 @@ impl Connection {
         Ok(input.i16())
     }
 
-    /// Deletes a topic; the answer is Kafka's error code.
+    /// Deletes a topic and returns the error code.
     pub fn delete_topic(&mut self, topic: &str) -> io::Result<i16> {
         let answer = self.ask(20, 1, Output::default().i32(1).text(topic).i32(30_000))?;
         let mut input = Input::of(&answer);
@@ -219,7 +219,7 @@ impl Connection {
     ) -> io::Result<Vec<Produced>> {
         let sent = self.send_produce(topic, acks, batches)?;
         let (answered, body) = self.receive()?;
-        assert_eq!(answered, sent, "answers keep the order of requests");
+        assert_eq!(answered, sent, "responses are in request order");
         Ok(produced(&body))
     }
 
@@ -249,7 +249,7 @@ impl Connection {
         let mut input = Input::of(&answer);
         let (_throttle, error, _session) = (input.i32(), input.i16(), input.i32());
         assert_eq!(error, 0, "an error of the whole fetch");
-        assert_eq!(input.i32(), 1, "one topic was asked for");
+        assert_eq!(input.i32(), 1, "the request had one topic");
         let (_name, _partitions, index, error) =
             (input.text(), input.i32(), input.i32(), input.i16());
         assert_eq!(index, partition);
@@ -291,7 +291,7 @@ impl Connection {
         }
     }
 
-    /// Asks for the offset at a time: error code, timestamp and offset.
+    /// Looks up an offset by timestamp; returns the error code, timestamp and offset.
     pub fn offset_at(
         &mut self,
         topic: &str,
@@ -312,7 +312,7 @@ impl Connection {
         Ok((input.i16(), input.i64(), input.i64()))
     }
 
-    /// Deletes the records below an offset; the answer is the new start and Kafka's error code.
+    /// Deletes the records below an offset; returns the new log start offset and the error code.
     pub fn delete_records(
         &mut self,
         topic: &str,
@@ -337,7 +337,7 @@ impl Connection {
 
 const FETCH_BYTES: i32 = 32 << 20;
 
-/// What a broker said about a produced batch.
+/// The Produce response for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Produced {
     pub partition: i32,
@@ -345,7 +345,7 @@ pub struct Produced {
     pub base_offset: i64,
 }
 
-/// Reads the body of an answer to [`Connection::send_produce`].
+/// Decodes the response to [`Connection::send_produce`].
 pub fn produced(body: &[u8]) -> Vec<Produced> {
     let mut input = Input::of(body);
     let mut out = Vec::new();
@@ -363,7 +363,7 @@ pub fn produced(body: &[u8]) -> Vec<Produced> {
     out
 }
 
-/// Where the partitions of a topic are, as one broker knows it.
+/// One broker's metadata for a topic.
 #[derive(Debug, Clone, Default)]
 pub struct Places {
     /// The ports of the brokers that are up.
@@ -371,7 +371,7 @@ pub struct Places {
     pub partitions: BTreeMap<i32, Place>,
 }
 
-/// Where one partition is.
+/// The metadata of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// Its leader, if it has one.
