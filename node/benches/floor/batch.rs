@@ -1,4 +1,4 @@
-//! Requests, made once and sent again and again.
+//! Pre-encoded Produce requests.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -13,7 +13,7 @@ use seedlog_core::{
     },
 };
 
-/// A produce request and where its batch begins; the partition's number stands a few bytes before it.
+/// A Produce request and the position of its batch. The partition index is a few bytes before the batch.
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) bytes: Bytes,
@@ -50,7 +50,7 @@ impl Request {
     }
 }
 
-/// Makes a batch that is about `request_bytes` long with the request around it.
+/// Makes a batch whose request is about `request_bytes` long.
 pub(crate) fn batch(request_bytes: usize) -> Bytes {
     batch_of(
         request_bytes,
@@ -78,7 +78,6 @@ pub(crate) fn batch_of(request_bytes: usize, records: usize, producer: ProducerS
     builder.build().unwrap()
 }
 
-/// Returns how long a batch is, by its own header.
 pub(crate) fn batch_bytes(batch: &[u8]) -> usize {
     12 + u32::from_be_bytes(batch[8..12].try_into().unwrap()) as usize
 }

@@ -1,4 +1,4 @@
-//! A client that costs as little as possible, so that the subject is what limits.
+//! A minimal client, so that the measured broker is the bottleneck.
 
 use std::{
     io::{BufReader, Read, Write},
@@ -17,7 +17,6 @@ use seedlog_core::protocol::{
 
 use crate::batch::{PRODUCE_VERSION, Request, TOPIC, batch_bytes};
 
-/// A connection to a subject.
 pub(crate) struct Client {
     stream: TcpStream,
     answers: BufReader<TcpStream>,
@@ -36,7 +35,6 @@ impl Client {
         }
     }
 
-    /// Creates the topic that is produced to.
     pub(crate) fn create_topic(&mut self, partitions: usize) {
         let request = CreateTopicsRequestData {
             timeout_ms: 30_000,
@@ -53,7 +51,7 @@ impl Client {
         assert_eq!(codes, [0], "the topic was not created");
     }
 
-    /// Asks for the topic until it has a leader, which creates it.
+    /// Polls Metadata, which auto-creates the topic, until it has a leader.
     pub(crate) fn await_topic(&mut self) {
         let request = MetadataRequestData {
             topics: Some(vec![MetadataRequestTopic {
@@ -72,7 +70,6 @@ impl Client {
         }
     }
 
-    /// Sends a request and waits for its answer.
     pub(crate) fn ask<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
         let bytes = encode_request(version, 1, "bench", request).unwrap();
         self.stream.write_all(&bytes).unwrap();
@@ -88,7 +85,7 @@ impl Client {
         self.answers.read_exact(&mut self.answer).unwrap();
     }
 
-    /// Sends requests in turn until `bytes` are sent, with `in_flight` unanswered at a time; returns how many were answered.
+    /// Sends `bytes` in total, with `in_flight` requests in flight. Returns the number of responses.
     pub(crate) fn produce(
         &mut self,
         requests: &[Request],
@@ -121,17 +118,17 @@ impl Client {
             .iter()
             .flat_map(|topic| &topic.partition_responses);
         let codes: Vec<i16> = partitions.map(|partition| partition.error_code).collect();
-        assert_eq!(codes, [0], "a batch was refused");
+        assert_eq!(codes, [0], "a batch was rejected");
     }
 
-    /// Fetches from the beginning of the log, again and again, until `bytes` came; returns requests and bytes.
+    /// Fetches the log repeatedly until `bytes` have arrived. Returns the request and byte counts.
     pub(crate) fn fetch(&mut self, bytes: u64, chunk: usize) -> (u64, u64) {
         let (mut requests, mut received, mut offset) = (0, 0, 0);
         while received < bytes {
             let answer = self.ask(FETCH_VERSION, &fetch(offset, chunk));
             requests += 1;
             let partition = &answer.responses[0].partitions[0];
-            assert_eq!(partition.error_code, 0, "a fetch was refused");
+            assert_eq!(partition.error_code, 0, "a fetch was rejected");
             let mut records = partition.records.as_deref().unwrap_or_default();
             received += records.len() as u64;
             if records.is_empty() {
@@ -166,7 +163,6 @@ impl Client {
     }
 }
 
-/// The topic that is produced to.
 pub(crate) fn topic() -> KafkaString {
     KafkaString::from(TOPIC.to_owned())
 }

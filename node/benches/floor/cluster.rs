@@ -1,4 +1,4 @@
-//! Several brokers as processes of their own, and who leads what among them.
+//! Runs a cluster of broker processes, and finds partition leaders.
 
 use std::{
     fs,
@@ -32,7 +32,7 @@ struct Broker {
 }
 
 impl Cluster {
-    /// Starts brokers in an empty folder and waits until all are ready.
+    /// Starts brokers in an empty directory and waits until all are ready.
     pub(crate) fn start(count: usize, dir: &Path, settings: &str) -> Self {
         let _ = fs::remove_dir_all(dir);
         let held: Vec<TcpListener> = (0..2 * count)
@@ -66,7 +66,7 @@ impl Cluster {
             command.env("SEEDLOG_LOG", "error");
             command
         });
-        // A broker is ready when the others are there: all start before any is waited for.
+        // A broker needs the others to become ready, so start all before waiting.
         let mut starting = Vec::new();
         for command in commands {
             starting.push(std::thread::spawn(|| await_ready(command)));
@@ -84,35 +84,29 @@ impl Cluster {
         self.brokers.iter().flatten()
     }
 
-    /// What all brokers that run have used so far.
     pub(crate) fn usage(&self) -> Usage {
         let each = self.running().map(|broker| Usage::of(broker.process.id()));
         each.reduce(Usage::plus).unwrap()
     }
 
-    /// Connects to some broker that runs.
     pub(crate) fn connect(&self) -> Client {
         Client::connect(self.running().next().unwrap().address)
     }
 
-    /// Connects to a broker.
     pub(crate) fn connect_to(&self, id: usize) -> Client {
         Client::connect(self.brokers[id - 1].as_ref().unwrap().address)
     }
 
-    /// Whether a broker was not killed.
     pub(crate) fn runs(&self, id: usize) -> bool {
         self.brokers[id - 1].is_some()
     }
 
-    /// Ends a broker as `kill -9` does.
     pub(crate) fn kill(&mut self, id: usize) {
         let mut broker = self.brokers[id - 1].take().unwrap();
         broker.process.kill().unwrap();
         broker.process.wait().unwrap();
     }
 
-    /// Creates the topic that is produced to.
     pub(crate) fn create_topic(&self, partitions: usize, replicas: usize) {
         let request = CreateTopicsRequestData {
             timeout_ms: 60_000,
@@ -129,7 +123,7 @@ impl Cluster {
         assert_eq!(codes, [0], "the topic was not created");
     }
 
-    /// Waits until all brokers know that a partition has a leader and all its replicas in sync; the answer is the leader.
+    /// Waits until all brokers see a leader and a full ISR for the partition. Returns the leader.
     pub(crate) fn await_in_sync(&self, partition: usize, replicas: usize) -> usize {
         let mut clients: Vec<Client> = self
             .running()
@@ -161,14 +155,12 @@ impl Drop for Cluster {
     }
 }
 
-/// A partition, as a broker knows it.
 pub(crate) struct Place {
     pub(crate) partition: usize,
     pub(crate) leader: Option<usize>,
     pub(crate) in_sync: usize,
 }
 
-/// Asks a broker where the topic's partitions are.
 pub(crate) fn places(client: &mut Client) -> Vec<Place> {
     let request = MetadataRequestData {
         topics: Some(vec![MetadataRequestTopic {
@@ -188,7 +180,7 @@ pub(crate) fn places(client: &mut Client) -> Vec<Place> {
         .collect()
 }
 
-/// Produces the same batch to partitions with acks=all; the answer is those that acknowledged it.
+/// Produces one batch to each partition with acks=all. Returns the partitions that acknowledged it.
 pub(crate) fn produce(client: &mut Client, partitions: &[usize], batch: &Bytes) -> Vec<usize> {
     let data = |partition: &usize| PartitionProduceData {
         index: i32::try_from(*partition).unwrap(),

@@ -1,4 +1,4 @@
-//! The node's own loop around a machine that decides nothing: what the driver costs without the core.
+//! Runs the node's event loop with a stub machine, to measure the driver without the core.
 
 use std::{collections::VecDeque, net::TcpListener, path::Path};
 
@@ -81,7 +81,6 @@ impl Machine for Append {
     }
 }
 
-/// Serves for ever.
 pub(crate) fn serve(listener: TcpListener, dir: &Path, batch_at: usize) {
     let mut storage = StorageQueue::default();
     let file = storage.new_file();

@@ -1,7 +1,7 @@
-//! What many replicated partitions cost three brokers: to be made, to be kept while nothing happens, and to lose a leader.
+//! Measures creation time, idle CPU and failover time of many replicated partitions on three brokers.
 //!
-//! Some file systems (ext4) search long for a free inode while many files have just been deleted, and making partitions is
-//! making files: so nothing is deleted before all is measured, and a run that follows another within minutes is slower.
+//! Inode allocation is slow on ext4 after many deletions. Nothing is therefore deleted until the end, and a run within minutes of
+//! another is slower.
 
 use std::{
     collections::BTreeSet,
@@ -114,7 +114,7 @@ fn active_controller(cluster: &Cluster) -> usize {
     usize::try_from(response.topics[0].partitions[0].leader_id).unwrap()
 }
 
-/// Processor time of all brokers while nobody asks them anything.
+/// Measures the CPU time of all brokers without client requests.
 fn idle(cluster: &Cluster) -> String {
     thread::sleep(Duration::from_secs(2));
     let before = cluster.usage();
@@ -132,7 +132,7 @@ fn idle(cluster: &Cluster) -> String {
     )
 }
 
-/// Produces to partitions until each has acknowledged a batch; when they did, in seconds and sorted.
+/// Produces until each partition has acknowledged a batch. Returns the sorted times in seconds.
 fn await_acknowledged(
     cluster: &Cluster,
     wanted: &[usize],
@@ -181,7 +181,6 @@ fn await_all_in_sync(cluster: &Cluster, partitions: usize) {
     }
 }
 
-/// How long it is watched that nothing happens.
 const IDLE: Duration = Duration::from_secs(10);
 
 const PATIENCE: Duration = Duration::from_secs(120);

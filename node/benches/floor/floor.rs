@@ -1,4 +1,4 @@
-//! Floors: brokers that do nothing but what no broker can leave out.
+//! Floors: baseline servers that do only the work that every broker must do.
 
 use std::{
     fs::File,
@@ -10,7 +10,7 @@ use std::{
 
 use crate::batch::batch_bytes;
 
-/// Reads requests of one size, checks the batch's CRC, appends the batch, and answers with 60 bytes.
+/// Reads fixed-size requests, checks the CRC, appends the batch, and responds with 60 bytes.
 pub(crate) fn produce(mut stream: TcpStream, dir: &Path, request_bytes: usize, batch_at: usize) {
     let mut log = File::create(dir.join("floor.log")).unwrap();
     let mut request = vec![0; request_bytes];
@@ -25,8 +25,7 @@ pub(crate) fn produce(mut stream: TcpStream, dir: &Path, request_bytes: usize, b
     }
 }
 
-/// Does the same for many partitions, and flushes what it has appended before it answers: all requests that have arrived share
-/// their flushes.
+/// Like `produce` for many partitions, but fsyncs before responding. All received requests share the fsyncs.
 pub(crate) fn durable(
     mut stream: TcpStream,
     dir: &Path,
@@ -69,7 +68,7 @@ pub(crate) fn durable(
     }
 }
 
-/// Answers requests for a position and a length of a file, by `sendfile` or by reading into a buffer and writing that.
+/// Serves byte ranges of a file, with `sendfile` or through a buffer.
 pub(crate) fn fetch(mut stream: TcpStream, dir: &Path, without_copy: bool) {
     let log = File::open(dir.join(FETCHED)).unwrap();
     let mut request = [0; 12];
@@ -106,5 +105,4 @@ pub(crate) fn answer() -> [u8; 60] {
     answer
 }
 
-/// The file that is fetched from a floor.
 pub(crate) const FETCHED: &str = "fetched.log";

@@ -1,8 +1,7 @@
-//! What a gigabyte costs, against a broker that does nothing.
+//! Measures the cost per gigabyte against a floor: a minimal baseline server.
 //!
-//! Each round starts every subject anew, in changing order, gives it the same work over a real socket, and reads from the system
-//! how much processor time its process took and how often its threads went to sleep. Ratios within one run hold on any machine;
-//! absolute figures do not.
+//! Each round restarts every subject, in rotating order, sends it the same workload over a real socket, and reads its CPU time and
+//! how often its threads slept. Ratios within one run hold on any machine; absolute figures do not.
 //!
 //! ```text
 //! cargo bench -p seedlog --bench floor [-- produce|durable|fetch|fsync|threads|records|monitoring|start|embedded|memory|groups|compaction|scrub|move|replicated|failover …]
@@ -10,8 +9,8 @@
 //!     [--gate RATIO]
 //! ```
 //!
-//! `replicated` compares three brokers with one, and then does what `failover` alone does: it makes many partitions on three
-//! brokers, watches them idle, kills a leader, and prints how long that took.
+//! `replicated` compares three brokers with one, and then runs `failover`, which times partition creation, idling and a leader
+//! kill.
 
 #![expect(
     clippy::unwrap_used,
@@ -123,7 +122,7 @@ fn compare(work: Work, plan: &Plan) -> bool {
     report::print(&subjects, &samples, plan)
 }
 
-/// A folder on the disk of the build, and not in a file system of memory.
+/// Returns a directory on the build's disk, to avoid tmpfs.
 fn scratch() -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR"))
 }

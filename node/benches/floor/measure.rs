@@ -1,4 +1,4 @@
-//! One run of one subject, and what the system says that it cost.
+//! Runs one subject once and measures its resource usage.
 
 use std::{
     fmt,
@@ -11,23 +11,19 @@ use std::{
 
 use crate::{Plan, Work, batch::Request, client::Client, floor::FETCHED, subject::Subject};
 
-/// What one run cost.
 #[derive(Clone, Debug)]
 pub(crate) struct Sample {
     pub(crate) requests: u64,
     pub(crate) bytes: u64,
     pub(crate) elapsed: Duration,
-    /// Processor time of the subject's process, all threads.
     pub(crate) cpu: Duration,
     /// How often its threads went to sleep.
     pub(crate) sleeps: u64,
-    /// Memory in use at the end.
     pub(crate) rss_kib: u64,
     pub(crate) threads: usize,
 }
 
 impl Sample {
-    /// What so many requests and bytes cost between two readings.
     pub(crate) fn between(
         before: &Usage,
         after: &Usage,
@@ -45,7 +41,6 @@ impl Sample {
         }
     }
 
-    /// Seconds of processor time per gigabyte.
     pub(crate) fn cpu_per_gb(&self) -> f64 {
         self.cpu.as_secs_f64() * 1e9 / self.bytes as f64
     }
@@ -74,7 +69,6 @@ impl fmt::Display for Sample {
     }
 }
 
-/// Starts a subject in an empty folder, warms it up, and measures it.
 pub(crate) fn run(subject: Subject, work: Work, plan: &Plan, scratch: &Path) -> Sample {
     let dir = scratch.join(format!("floor-{}", std::process::id()));
     let _ = fs::remove_dir_all(&dir);
@@ -104,7 +98,7 @@ pub(crate) fn run(subject: Subject, work: Work, plan: &Plan, scratch: &Path) -> 
         Work::Fetch { chunk } if is_kafka => client.fetch(bytes, chunk),
         Work::Fetch { chunk } => client.fetch_from_floor(bytes, chunk, plan.bytes),
     };
-    // Every partition's log is open and has its epoch written down before the clock starts.
+    // Opens every log and checkpoints its leader epoch before timing starts.
     let twice_around = work.partitions() * plan.request_bytes * 2;
     load((work.bytes(plan) / 8).max(twice_around as u64));
     let before = Usage::of(child.id());
@@ -132,7 +126,6 @@ fn write_fetched(dir: &Path, request: &Request, bytes: u64) {
     log.flush().unwrap();
 }
 
-/// What a process has used so far.
 pub(crate) struct Usage {
     pub(crate) cpu: Duration,
     pub(crate) sleeps: u64,
@@ -141,7 +134,7 @@ pub(crate) struct Usage {
 }
 
 impl Usage {
-    /// Reads the system's account of all threads of a process; a thread that has ended no longer counts.
+    /// Sums the usage of a process's live threads.
     pub(crate) fn of(pid: u32) -> Self {
         let mut usage = Self {
             cpu: Duration::ZERO,
@@ -166,7 +159,6 @@ impl Usage {
 }
 
 impl Usage {
-    /// What both processes have used.
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             cpu: self.cpu + other.cpu,
@@ -177,7 +169,7 @@ impl Usage {
     }
 }
 
-/// Finds the number behind a name at the beginning of a line.
+/// Parses the number after `name` at the start of a line.
 fn number(text: &str, name: &str) -> u64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name));
     let word = line.and_then(|rest| rest.split_whitespace().next());

@@ -12,7 +12,7 @@ use crate::{
     work::Work,
 };
 
-/// Measures rounds; `false` when there is a gate and a median is above what is promised.
+/// Returns `false` if there is a gate and a median misses its target.
 pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
     println!(
         "\nmemory, idle and after {PRODUCED_MEBIBYTES} MiB: {} rounds",

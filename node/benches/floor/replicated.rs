@@ -1,4 +1,4 @@
-//! What replication costs: the same batches to one broker, and to three that each keep a copy, both with acks=all.
+//! Measures the cost of replication: acks=all with replication factors 1 and 3.
 
 use std::{path::Path, time::Instant};
 
@@ -10,10 +10,9 @@ use crate::{
     report::{median, sorted},
 };
 
-/// When a batch is answered, as the setting that chooses it.
+/// The flush policies, each with its `flush.messages`.
 const RULES: [(&str, i64); 2] = [("replicated", i64::MAX), ("durable", 1)];
 
-/// Measures rounds under both flush rules.
 pub(crate) fn run(plan: &Plan, scratch: &Path) {
     for (rule, flush_messages) in RULES {
         // A flush takes about as long as writing some hundred batches.
@@ -97,8 +96,7 @@ fn print(samples: &[Vec<Sample>; 2]) {
     }
 }
 
-/// How many brokers, each of which keeps a copy.
 const COPIES: [usize; 2] = [1, 3];
 
-/// Kafka's own clients keep five requests unanswered.
+/// As in Kafka's clients.
 const IN_FLIGHT: usize = 5;

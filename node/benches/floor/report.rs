@@ -1,4 +1,4 @@
-//! The table at the end.
+//! Prints the table of results.
 
 use crate::{Plan, measure::Sample, subject::Subject};
 
@@ -11,7 +11,7 @@ pub(crate) fn print(subjects: &[Subject], samples: &[Vec<Sample>], plan: &Plan) 
     let mut last_ratio = 1.0;
     for (subject, own) in subjects.iter().zip(samples) {
         let costs = sorted(own.iter().map(Sample::cpu_per_gb));
-        // Each run is compared with the floor of its own round: what the machine did at that time concerned both.
+        // Comparing with the floor of the same round cancels host noise.
         let pairs = own.iter().zip(&samples[0]);
         let ratios = sorted(pairs.map(|(own, floor)| own.cpu_per_gb() / floor.cpu_per_gb()));
         last_ratio = median(&ratios);

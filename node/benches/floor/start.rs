@@ -1,4 +1,4 @@
-//! From the start of a process on an empty folder to its first acknowledged batch, and the memory that it needs.
+//! Measures time and memory from a start on an empty directory to the first acknowledged batch.
 
 use std::{
     fs::{self, File},
@@ -17,8 +17,7 @@ use crate::{
     subject::{BINARY, await_ready},
 };
 
-/// Measures rounds of starts, each beside a bare process and ten flushes; `false` when there is a gate and the first
-/// batch takes longer than those.
+/// Returns `false` if there is a gate and the first batch takes longer than a no-op process plus ten fsyncs.
 pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
     println!("\nstart on an empty folder: {} rounds", plan.rounds);
     let dir = scratch.join(format!("start-{}", std::process::id()));
@@ -41,7 +40,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
             rounds.iter().map(|round| pick(round).as_secs_f64() * 1e3),
         ))
     };
-    // Each start is compared with what the same machine did at the same time.
+    // Comparing within a round cancels host noise.
     let ratio = median(&sorted(rounds.iter().map(|(bare, flushes, first, _)| {
         first.as_secs_f64() / (*bare + *flushes).as_secs_f64()
     })));
@@ -55,7 +54,7 @@ pub(crate) fn run(plan: &Plan, scratch: &Path) -> bool {
     plan.gate.is_none() || ratio <= 1.0
 }
 
-/// How long the system takes to start and end a process that does nothing.
+/// Times a no-op process.
 fn bare_process() -> Duration {
     let begin = Instant::now();
     let mut command = Command::new(BINARY);

@@ -9,21 +9,19 @@ use std::{
 
 use crate::{Work, batch::Request, driver, floor};
 
-/// What is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
-    /// The broker that does nothing; it reads a log by `sendfile`.
+    /// The baseline server, fetching with `sendfile`.
     Floor,
-    /// The broker that does nothing, reading a log into a buffer.
+    /// The baseline server, fetching through a buffer.
     Copying,
-    /// The node's loop around a machine that decides nothing.
+    /// The node's event loop with a stub machine.
     Driver,
-    /// The broker.
     Seedlog,
 }
 
 impl Subject {
-    /// Returns who does some work; the floor is the first.
+    /// Returns the subjects of a workload, the floor first.
     pub(crate) fn of(work: Work) -> Vec<Self> {
         match work {
             Work::Produce => vec![Self::Floor, Self::Driver, Self::Seedlog],
@@ -68,18 +66,16 @@ impl Subject {
     }
 }
 
-/// Starts a process and waits for its ready line.
 pub(crate) fn await_ready(mut command: Command) -> (Child, SocketAddr) {
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut output = BufReader::new(child.stdout.take().unwrap());
     let mut line = String::new();
     output.read_line(&mut line).unwrap();
     let address = line.trim().strip_prefix("ready bootstrap=");
-    let address = address.unwrap_or_else(|| panic!("{command:?} said: {line}"));
+    let address = address.unwrap_or_else(|| panic!("{command:?} printed: {line}"));
     (child, address.parse().unwrap())
 }
 
-/// The broker's own binary.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_seedlog");
 
 fn seedlog(work: Work, dir: &Path) -> Command {
@@ -87,7 +83,7 @@ fn seedlog(work: Work, dir: &Path) -> Command {
     let data = dir.join("data");
     let flush_messages = match work {
         Work::Durable { .. } => 1,
-        // Kafka's own value: answered when written.
+        // Kafka's default: acknowledge without an fsync.
         Work::Produce | Work::Fetch { .. } => i64::MAX,
     };
     let text = format!(

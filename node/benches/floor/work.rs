@@ -1,20 +1,17 @@
-//! What subjects are asked to do, and how much of it.
+//! The benchmark's workloads and options.
 
 use std::fmt;
 
-/// A kind of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Work {
-    /// Batches that are answered when written.
+    /// Produce without an fsync.
     Produce,
-    /// Batches over many partitions that are answered when flushed.
+    /// Produce round-robin to many partitions, acknowledged after the fsync.
     Durable {
-        /// How many partitions are produced to in turn.
         partitions: usize,
     },
-    /// Reads of the log from its beginning, so many bytes at a time.
+    /// Fetch from the log start, at most `chunk` bytes per response.
     Fetch {
-        /// The most bytes of one answer.
         chunk: usize,
     },
 }
@@ -30,7 +27,7 @@ impl Work {
         }
     }
 
-    /// Returns how many requests are unanswered at a time: Kafka's own clients keep five per connection.
+    /// Kafka's clients keep five requests in flight per connection.
     pub(crate) fn in_flight(self) -> usize {
         match self {
             Self::Produce => 5,
@@ -39,7 +36,6 @@ impl Work {
         }
     }
 
-    /// Returns how many partitions there are.
     pub(crate) const fn partitions(self) -> usize {
         match self {
             Self::Produce | Self::Fetch { .. } => 1,
@@ -63,17 +59,16 @@ impl fmt::Display for Work {
     }
 }
 
-/// How much is done.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) rounds: usize,
     pub(crate) bytes: u64,
     pub(crate) request_bytes: usize,
-    /// How many partitions are active in turn where syncs are measured.
+    /// The partition counts of the durable workload.
     pub(crate) partitions: Vec<usize>,
-    /// How many partitions are made, and lose a leader.
+    /// The partition count of the failover workload.
     pub(crate) failover: usize,
-    /// How many more connections are open and silent.
+    /// The number of extra idle connections.
     pub(crate) idle: usize,
     /// The largest ratio to the floor that passes.
     pub(crate) gate: Option<f64>,
@@ -108,7 +103,7 @@ impl Plan {
                 }
                 "--idle" => plan.idle = number() as usize,
                 "--gate" => plan.gate = Some(number()),
-                // Cargo says this to every benchmark.
+                // Cargo passes this to every benchmark.
                 "--bench" => {}
                 _ => plan.names.push(name),
             }
@@ -116,7 +111,7 @@ impl Plan {
         plan
     }
 
-    /// Returns whether some work is to be done; all is, when none is named.
+    /// Without names on the command line, every workload is selected.
     pub(crate) fn asks_for(&self, name: &str) -> bool {
         self.names.is_empty() || self.names.iter().any(|asked| asked == name)
     }

@@ -1,4 +1,4 @@
-//! The disk's own limit.
+//! Measures raw disk throughput.
 
 use std::{
     fs::{self, File},

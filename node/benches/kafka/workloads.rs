@@ -1,4 +1,4 @@
-//! What is measured.
+//! The workloads and their metrics.
 
 use crate::load::Sample;
 

@@ -1,4 +1,4 @@
-//! The two clocks of a process, read together.
+//! Reads the monotonic clock and the wall clock.
 
 use std::time::{Duration, Instant as StdInstant, SystemTime, UNIX_EPOCH};
 
@@ -52,5 +52,5 @@ fn wall() -> Timestamp {
     Timestamp::from_millis(millis)
 }
 
-/// Stands for "never" where the runtime wants an instant; the deadline is looked at again whenever the sleep ends.
+/// Represents "never" in a sleep. The deadline is rechecked after every sleep.
 const FAR_AWAY: Duration = Duration::from_secs(86_400);

@@ -326,7 +326,7 @@ struct Broker {
     config: NodeConfig,
     registry: Registry,
     observer: Option<Arc<dyn Observer>>,
-    /// Of each listener.
+    /// One address per listener.
     addresses: Vec<SocketAddr>,
     running: Option<Running>,
     /// Bound but not listening while the broker is down: connections are refused, and no other test gets the ports.

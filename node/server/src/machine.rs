@@ -1,4 +1,4 @@
-//! The machine that the driver drives, as far as the driver knows it.
+//! The interface between the I/O driver and the broker's state machine.
 
 use seedlog_core::{
     broker::{CompressedProduce, Input, Output},
@@ -9,12 +9,12 @@ use seedlog_core::{
     time::{Instant, Now},
 };
 
-/// A sans-IO machine: inputs go in, outputs come out in order, and nothing happens in between.
+/// A sans-IO state machine, which turns inputs into ordered outputs.
 ///
-/// The driver calls [`poll_output`](Self::poll_output) until it answers `None` after every input, and feeds the completion
-/// of an operation that did not block at once, so a machine sees inputs while older outputs of its own still wait.
+/// After every input the driver calls [`poll_output`](Self::poll_output) until it returns `None`. Non-blocking operations complete
+/// immediately, so a machine can get inputs while its earlier outputs are still queued.
 pub trait Machine {
-    /// Takes one input.
+    /// Handles one input.
     fn handle(&mut self, now: Now, input: Input);
 
     /// Takes a frame whose batches an I/O thread has checked.
@@ -40,7 +40,7 @@ pub trait Machine {
         None
     }
 
-    /// Hands out the oldest output that was not handed out yet.
+    /// Takes the oldest queued output.
     fn poll_output(&mut self) -> Option<Output>;
 
     /// Returns when [`Input::Timeout`] is next due.

@@ -1,4 +1,4 @@
-//! A node from its settings to its end.
+//! Starts a node from its configuration and runs it until it exits.
 
 use std::{
     fs::File,
@@ -42,10 +42,10 @@ pub enum StartError {
     Loop(#[source] io::Error),
 }
 
-/// Runs a node with the machine that `make` builds, until it ends.
+/// Runs a node with the machine that `make` builds, until it exits.
 ///
-/// Prints one line, `ready bootstrap=HOST:PORT`, to standard output when clients can connect; `ready controller=HOST:PORT` for a
-/// node that serves none, when it has joined its quorum.
+/// Prints `ready bootstrap=HOST:PORT` to standard output when clients can connect. A controller-only node prints `ready
+/// controller=HOST:PORT` when it has joined its quorum.
 ///
 /// # Errors
 ///
@@ -106,7 +106,7 @@ fn run_unless_killed<M: Machine + 'static>(
 pub struct Bound<'a> {
     pub config: &'a NodeConfig,
     pub sockets: Vec<TcpListener>,
-    /// How many nodes share what the system lets one process have.
+    /// The number of nodes that share this process's descriptor limit.
     pub nodes_in_process: usize,
     /// Ends the node at once when its sender is dropped.
     pub kill: Option<tokio::sync::oneshot::Receiver<()>>,
@@ -188,7 +188,7 @@ fn limit_journal(config: &mut BrokerConfig, files_max: usize, volume: Option<Spa
     }
 }
 
-/// Returns whether a node serves clients, and where those whom it serves connect.
+/// Returns whether a node serves clients, and its bootstrap address.
 pub fn bootstrap(config: &BrokerConfig) -> (bool, String) {
     let mut listeners = config.listeners.iter();
     let first = listeners.find(|listener| !listener.is_controller());
@@ -213,7 +213,7 @@ fn observer(ready: impl FnOnce() + 'static) -> Observer {
     })
 }
 
-/// Prints a line for whoever started the process. It may not listen; what runs goes on all the same.
+/// Prints a line to standard output, ignoring write errors.
 pub fn print(line: &str) {
     let mut output = io::stdout().lock();
     let _ = output
@@ -221,7 +221,7 @@ pub fn print(line: &str) {
         .and_then(|()| output.flush());
 }
 
-/// Draws what this incarnation of the node is known by, and the seed of its one generator.
+/// Generates the node's random identity and RNG seed.
 fn draw_identity() -> io::Result<Identity> {
     let mut bytes = [0; 48];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;

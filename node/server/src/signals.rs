@@ -1,4 +1,4 @@
-//! The signals that ask a process to stop.
+//! Handles shutdown signals.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use tokio::{
     sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel},
 };
 
-/// SIGTERM, SIGINT, and SIGHUP: a terminal that closes asks for the same.
+/// SIGTERM, SIGINT, and the SIGHUP of a closing terminal.
 #[derive(Debug)]
 pub struct StopSignals {
     kinds: Vec<Signal>,
@@ -25,7 +25,7 @@ pub struct StopSignals {
 }
 
 impl StopSignals {
-    /// Takes over what these signals do to this process.
+    /// Installs the signal handlers.
     pub fn listen() -> io::Result<Self> {
         let mut kinds = vec![
             signal(SignalKind::terminate())?,
@@ -37,12 +37,11 @@ impl StopSignals {
         Ok(Self { kinds, last: None })
     }
 
-    /// Waits for the next wish to stop.
+    /// Waits for the next shutdown signal.
     pub async fn recv(&mut self) {
         poll_fn(|context| self.poll(context)).await;
     }
 
-    /// Returns whether there is another wish to stop.
     pub(crate) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         for kind in &mut self.kinds {
             while let Poll::Ready(Some(())) = kind.poll_recv(context) {
@@ -108,5 +107,5 @@ fn is_hangup_ignored() -> bool {
     }
 }
 
-/// Signals so close to each other are one wish: shells and supervisors send several, to the process and to its group.
+/// Signals this close count as one: shells and supervisors signal both the process and its group.
 pub const SAME_WITHIN: Duration = Duration::from_millis(250);

@@ -1,4 +1,4 @@
-//! How the client commands find a cluster, and what they say when they do not.
+//! The connection options, admin sessions and errors that the client commands share.
 
 use std::{io, process::ExitCode, time::Duration};
 
@@ -46,7 +46,7 @@ pub(super) struct Bootstrap {
 }
 
 fn command_config(path: &str) -> Result<ClientSecurity, SecurityError> {
-    // An empty variable is as good as none.
+    // An empty variable counts as unset.
     if path.is_empty() && std::env::var_os("SEEDLOG_COMMAND_CONFIG").is_some_and(|it| it.is_empty())
     {
         return Ok(ClientSecurity::default());
@@ -71,7 +71,6 @@ pub(super) fn retriable(to: &Address, error: io::Error) -> Result<io::Error, Com
     Ok(error)
 }
 
-/// A list of addresses.
 #[derive(Clone, Debug)]
 pub(super) struct Servers {
     pub(super) addresses: Vec<Address>,
@@ -102,10 +101,9 @@ fn servers(text: &str) -> Result<Servers, String> {
     }
 }
 
-/// A command that failed, in words that say what to do next.
+/// A command's failure. Its message suggests the next step.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CommandError {
-    /// Nobody answered.
     #[error(
         "no broker responded at {servers} within {timeout_ms} ms{}; start one with `seedlog dev`, or name another with --bootstrap-server (a secured listener needs --command-config)",
         because(.last)
@@ -115,44 +113,39 @@ pub(super) enum CommandError {
         timeout_ms: u64,
         last: Option<io::Error>,
     },
-    /// The cluster answered too late or not at all.
     #[error("{}", admin_error(.0))]
     Admin(AdminError),
     /// A group or feature call failed.
     #[error(transparent)]
     Request(#[from] RequestError),
-    /// A broker took an order, and nobody knows what came of it.
+    /// A change was sent, and its outcome is unknown.
     #[error(
         "the controller did not respond within {timeout_ms} ms: the change may still happen, so check before you retry; `seedlog cluster status` shows the quorum"
     )]
     Undecided { timeout_ms: u64 },
-    /// Brokers answer, but not for the quorum.
+    /// Brokers respond, but the controller quorum does not.
     #[error(
         "the controller quorum has no leader, or cannot be reached: no response within {timeout_ms} ms"
     )]
     NoQuorum { timeout_ms: u64 },
-    /// A topic is missing.
     #[error(
         "topic \"{topic}\" does not exist; see `seedlog topic list`, or create it with `seedlog topic create {topic}`"
     )]
     NoTopic { topic: TopicName },
-    /// A partition is missing.
     #[error("topic \"{topic}\" has no partition {missing}; it has {count}, numbered from 0")]
     NoPartition {
         topic: TopicName,
         missing: i32,
         count: usize,
     },
-    /// A topic went away.
     #[error("topic \"{topic}\" was deleted")]
     Deleted { topic: TopicName },
-    /// A topic cannot be used.
     #[error("topic \"{topic}\": {error}")]
     Topic { topic: TopicName, error: ErrorCode },
     /// The runtime or a stream of the process failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// Something that only this command knows.
+    /// A command-specific message.
     #[error("{0}")]
     Said(Box<str>),
 }
@@ -189,7 +182,7 @@ impl Bootstrap {
         let addresses = self.bootstrap_server.addresses.clone();
         let name = format!("seedlog-{purpose}");
         Ok(ClientConfig {
-            // Several silent brokers must leave time for one that answers.
+            // Unresponsive brokers must leave time to try the others.
             broker_patience_ms: (self.patience_ms() / 10).clamp(50, 1_000),
             ..ClientConfig::new(addresses, &name, seed()?)
         })
@@ -203,17 +196,14 @@ impl Bootstrap {
         )
     }
 
-    /// Returns how long to wait for the cluster, in milliseconds.
     pub(super) fn patience_ms(&self) -> u64 {
         self.timeout_ms.unwrap_or(PATIENCE_MS)
     }
 
-    /// Makes one call of the admin client.
     pub(super) async fn call(&self, call: AdminCall) -> Result<Told, CommandError> {
         self.session()?.call(call).await
     }
 
-    /// Begins to talk to the cluster.
     pub(super) fn session(&self) -> Result<Session<'_>, CommandError> {
         let admin = Admin::new(self.client("admin")?, self.patience_ms());
         Ok(Session {
@@ -267,7 +257,7 @@ impl Bootstrap {
         self.command_config.clone().unwrap_or_default().principal()
     }
 
-    /// Adds to an authorization error who lacks which operation, since the broker's response says neither.
+    /// Adds the principal and the operation to an authorization error, since the response has neither.
     pub(super) fn explain_denial(
         &self,
         error: impl std::fmt::Display,
@@ -299,7 +289,7 @@ impl Bootstrap {
     }
 }
 
-/// Several calls, of which the later ones know who answered the earlier ones and who did not.
+/// Consecutive admin calls that remember which brokers responded.
 pub(super) struct Session<'a> {
     bootstrap: &'a Bootstrap,
     driver: Driver<Admin>,
@@ -312,7 +302,6 @@ impl Session<'_> {
         self.driver.machine().health()
     }
 
-    /// Makes a call of the admin client.
     pub(super) async fn call(&mut self, call: AdminCall) -> Result<Told, CommandError> {
         let is_order = is_order(&call);
         let (machine, now) = self.driver.machine_now();
@@ -353,7 +342,6 @@ impl Session<'_> {
     }
 }
 
-/// Says whether a call changes something.
 const fn is_order(call: &AdminCall) -> bool {
     matches!(
         call,
@@ -365,10 +353,9 @@ const fn is_order(call: &AdminCall) -> bool {
     )
 }
 
-/// What came of a call.
 pub(super) struct Told {
     pub(super) answer: AdminAnswer,
-    /// How often it may have been carried out before.
+    /// The number of earlier attempts that may have taken effect.
     pub(super) repeats: u32,
 }
 
@@ -396,7 +383,7 @@ pub(super) fn block_on<T>(
         .enable_all()
         .build()?;
     let ended = runtime.block_on(command);
-    // A look-up of a host's name cannot be called off, and to drop the runtime would be to wait for it.
+    // A DNS lookup cannot be cancelled, and dropping the runtime would wait for it.
     runtime.shutdown_background();
     ended
 }
@@ -405,7 +392,7 @@ pub(super) fn block_on<T>(
 pub(super) fn exit_status(result: Result<(), CommandError>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
-        // The reader of the output has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
@@ -416,17 +403,17 @@ pub(super) fn exit_status(result: Result<(), CommandError>) -> ExitCode {
     }
 }
 
-/// Draws what jitter and partitioner are fed with.
+/// Returns a random seed for jitter and the partitioner.
 fn seed() -> io::Result<u64> {
     crate::sys::random().map(u64::from_ne_bytes)
 }
 
 const DEFAULT_PORT: u16 = 9092;
 
-/// How long the cluster is waited for when nothing else is asked for.
+/// The default of `--timeout-ms`.
 const PATIENCE_MS: u64 = 10_000;
 
-/// The machine is given this much longer to say so itself.
+/// Extra time for the client to report its own timeout.
 const GRACE_MS: u64 = 1_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `seedlog cluster`: how a cluster is.
+//! `seedlog cluster`: its subcommands, and the status report.
 
 use std::{
     collections::BTreeMap,
@@ -97,7 +97,7 @@ async fn status(args: &StatusArgs) -> Result<(), CommandError> {
         return Err(unexpected());
     };
     let needed = min_in_sync(&mut session, &cluster).await?;
-    // It may be a while before the quorum answers, or is given up.
+    // The quorum may be slow to respond or time out.
     let head = if args.json {
         Ok(())
     } else {
@@ -232,7 +232,7 @@ impl Report<'_> {
     }
 }
 
-/// Asks for the quorum, of brokers that have answered other questions.
+/// Describes the quorum through brokers that have already responded.
 pub(super) async fn quorum(
     session: &mut Session<'_>,
     timeout_ms: u64,
@@ -254,7 +254,7 @@ fn said<T>(what: &str, answer: Result<T, ApiError>) -> Result<T, CommandError> {
     answer.map_err(|error| CommandError::Said(format!("cannot describe {what}: {error}").into()))
 }
 
-/// How many replicas in sync each topic's setting asks for.
+/// Returns each topic's `min.insync.replicas`.
 async fn min_in_sync(
     session: &mut Session<'_>,
     cluster: &Cluster,
@@ -322,7 +322,7 @@ fn write_quorum(out: &mut impl Write, quorum: &QuorumStatus) -> io::Result<()> {
     )?;
     let end = |replicas: &[QuorumReplica]| replicas.iter().map(|replica| replica.log_end).max();
     let end = end(&quorum.voters).unwrap_or_default();
-    // By the leader's clock, for its own entry is the present.
+    // The leader's own entry gives the current time on its clock.
     let leader = quorum
         .voters
         .iter()
@@ -352,7 +352,7 @@ fn progress(replica: &QuorumReplica, end: i64, now: Option<Timestamp>) -> String
     text
 }
 
-/// What a partition lacks; nothing when it is whole.
+/// Returns a partition's health problems.
 fn lacks(partition: &PartitionMetadata, needed: usize) -> Vec<&'static str> {
     let mut lacks = Vec::new();
     if partition.leader.is_none() {
@@ -361,7 +361,7 @@ fn lacks(partition: &PartitionMetadata, needed: usize) -> Vec<&'static str> {
     if partition.isr.len() < partition.replicas.len() {
         lacks.push("under-replicated");
     }
-    // A setting above the number of replicas counts as that number.
+    // The effective minimum ISR is capped at the replication factor.
     if partition.isr.len() < needed.min(partition.replicas.len()) {
         lacks.push("under min ISR");
     }

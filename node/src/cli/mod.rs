@@ -198,10 +198,8 @@ pub struct StartArgs {
     overrides: Vec<String>,
 }
 
-/// As many brokers as one process runs.
 const BROKERS_MAX: i64 = 32;
 
-/// Checks the form of an address to listen on.
 fn listen_address(text: &str) -> Result<String, &'static str> {
     match split_host_port(text) {
         Some(_) => Ok(text.to_owned()),
@@ -220,7 +218,7 @@ fn advertised_address(text: &str) -> Result<String, &'static str> {
         .ok_or("expected HOST or HOST:PORT, for example localhost:19092 or [::1]")
 }
 
-/// Checks that the name of a folder can be the value of `log.dirs`.
+/// Checks that a path is a valid value of `log.dirs`.
 fn data_folder(text: &str) -> Result<String, &'static str> {
     let text = text.trim();
     if text.is_empty() || text.contains(',') {

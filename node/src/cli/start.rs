@@ -60,7 +60,7 @@ fn load(args: &StartArgs) -> Result<NodeConfig, SettingsError> {
     }
 }
 
-/// Kills a node that has found no cluster when it turns out to be the one that must bootstrap it. The second channel tells why.
+/// Kills a node without a cluster once it turns out to be the initial voter. The second channel signals that cause.
 fn watch_first_server(config: NodeConfig) -> (oneshot::Receiver<()>, mpsc::Receiver<()>) {
     let ((kill, killed), (report, has_resolved)) = (oneshot::channel(), mpsc::channel());
     thread::spawn(move || {
@@ -83,7 +83,6 @@ pub(super) fn without_environment(mut config: NodeConfig) -> NodeConfig {
     config
 }
 
-/// Runs a node until it ends.
 pub(super) fn run_node(config: &NodeConfig) -> ExitCode {
     start_logging();
     exit_code(node::run_broker(config, Stop::Signals, None))
@@ -94,7 +93,7 @@ fn start_logging() {
     logging::start();
 }
 
-/// Says why the settings do not do.
+/// Prints a configuration error and returns the usage status.
 pub(super) fn refused(error: impl Display) -> ExitCode {
     // A configuration error lists its problems on indented lines.
     let text = error.to_string();
@@ -104,7 +103,6 @@ pub(super) fn refused(error: impl Display) -> ExitCode {
     ExitCode::from(USAGE)
 }
 
-/// Says how a node ended, to a shell.
 pub(super) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
     match ended {
         Ok(Exit::Clean) => ExitCode::SUCCESS,
@@ -120,8 +118,8 @@ pub(super) fn exit_code(ended: Result<Exit, StartError>) -> ExitCode {
     }
 }
 
-/// As the command line's own errors.
+/// The same status as for invalid arguments.
 const USAGE: u8 = 2;
 
-/// As a shell reports a process that ended by SIGINT.
+/// The status that a shell reports after SIGINT.
 const FORCED: u8 = 130;

@@ -1,4 +1,4 @@
-//! Points in time as users type and read them.
+//! Parses and formats timestamps.
 
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 

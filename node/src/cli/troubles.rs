@@ -1,4 +1,4 @@
-//! Brokers that cannot be connected to, told once each and not with every try.
+//! Reports connection errors once per broker instead of on every retry.
 
 use std::{collections::BTreeMap, io};
 
@@ -6,7 +6,7 @@ use seedlog_core::client::Address;
 
 use super::output::complain;
 
-/// What was told since something last went well.
+/// The errors reported since the last success.
 #[derive(Debug, Default)]
 pub(super) struct Troubles {
     told: BTreeMap<Address, io::ErrorKind>,
@@ -14,7 +14,7 @@ pub(super) struct Troubles {
 }
 
 impl Troubles {
-    /// Says that a broker cannot be connected to, and why, unless that is known.
+    /// Prints the error, unless the broker's previous one was of the same kind.
     pub(super) fn tell(&mut self, to: &Address, error: io::Error) {
         if self.told.insert(to.clone(), error.kind()) != Some(error.kind()) {
             complain(format_args!("cannot connect to {to}: {error}; retrying"));
@@ -22,12 +22,11 @@ impl Troubles {
         self.last = Some(error);
     }
 
-    /// Forgets what was told: the next trouble is a new one.
+    /// Resets after a success, so that the next error is printed.
     pub(super) fn end(&mut self) {
         self.told.clear();
     }
 
-    /// Returns why the last attempt failed.
     pub(super) fn take_last(&mut self) -> Option<io::Error> {
         self.last.take()
     }

@@ -16,7 +16,6 @@ use crate::{
     tls::{Connector, is_rejection, rejection},
 };
 
-/// What a connection reports.
 pub(super) enum News {
     Input(ClientInput),
     CannotConnect {
@@ -27,17 +26,16 @@ pub(super) enum News {
     Token(Arc<TokenSource>, io::Result<String>),
 }
 
-/// A connection; it ends when this is dropped.
+/// Closes when dropped.
 #[derive(Debug)]
 pub(super) struct Connection {
-    /// Not bounded here: the machine bounds what is in flight. What nobody answers is bounded by whoever gives the machine work
-    /// and asks how much is unsent.
+    /// Unbounded: the machine limits requests in flight, and with acks=0 the caller limits the unsent bytes.
     frames: Option<mpsc::UnboundedSender<Frame>>,
     task: JoinHandle<()>,
 }
 
 impl Connection {
-    /// Starts to connect; what becomes of it is reported.
+    /// Connects in the background and reports the result.
     pub(super) fn open(
         connection: ConnectionId,
         to: Address,
@@ -53,7 +51,7 @@ impl Connection {
                 to,
                 error,
             });
-            // Nobody listens any more when the driver is gone.
+            // Fails only if the driver was dropped.
             let _ = reporter.send(news).await;
         });
         Self {
@@ -62,22 +60,20 @@ impl Connection {
         }
     }
 
-    /// Sends a frame behind all others.
     pub(super) fn send(&self, frame: Frame) {
-        // The writer is gone only if the connection is, and that is reported.
+        // The writer exits only with the connection, whose loss is reported separately.
         if let Some(frames) = &self.frames {
             let _ = frames.send(frame);
         }
     }
 
-    /// Lets the connection end once everything that was sent has left.
+    /// Closes the connection once all queued frames are sent.
     pub(super) fn end(&mut self) {
         self.frames = None;
     }
 
-    /// Waits until the connection has ended.
     pub(super) async fn ended(&mut self) {
-        // It is aborted by nobody else and does not panic.
+        // The task is not aborted elsewhere and does not panic.
         let _ = (&mut self.task).await;
     }
 }
@@ -88,7 +84,7 @@ impl Drop for Connection {
     }
 }
 
-/// Fails if there was no connection, else returns how it ended.
+/// Fails if it cannot connect; otherwise returns why the connection ended.
 async fn run(
     connection: ConnectionId,
     to: &Address,
@@ -101,7 +97,7 @@ async fn run(
     let connected = News::Input(ClientInput::Connected { connection });
     if reporter.send(connected).await.is_ok() {
         let error = tokio::select! {
-            // When everything is written, reading goes on: the broker ends its side once it has taken all of it.
+            // Keep reading after the last write: the broker closes its side once it has read everything.
             Err(error) = write(&transport, frames) => error,
             Err(error) = read(connection, &transport, reporter, frame_bytes_max) => error,
         };
@@ -113,7 +109,7 @@ async fn run(
     Ok(News::Input(ClientInput::Disconnected { connection }))
 }
 
-/// Writes frames until there will be no more; then the broker sees the end of the stream.
+/// Writes frames until the channel closes, then shuts down the sending side.
 async fn write(
     transport: &Transport,
     mut frames: mpsc::UnboundedReceiver<Frame>,
@@ -133,8 +129,7 @@ async fn read(
     loop {
         let bytes = read_frame(transport, frame_bytes_max).await?;
         let news = News::Input(ClientInput::Frame { connection, bytes });
-        // Nobody takes answers while the driver finishes, but they are read: a socket that is closed over them drops what it has
-        // still to send.
+        // Keep reading while the driver finishes: closing a socket with unread input discards its unsent output.
         let _ = reporter.send(news).await;
     }
 }
@@ -152,7 +147,7 @@ async fn read_frame(transport: &Transport, frame_bytes_max: usize) -> io::Result
         ),
         _ => io::Error::other(error),
     })?;
-    // Memory grows with what arrives, not with what a peer announces.
+    // The buffer grows with the received bytes, not with the announced length.
     let mut frame = BytesMut::with_capacity(len.min(GROWTH));
     while frame.len() < len {
         let left = len - frame.len();

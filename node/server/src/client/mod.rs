@@ -34,16 +34,16 @@ use crate::{
     tls::{Connector, is_rejection, rejection},
 };
 
-/// What a driven client tells.
+/// An event from [`Driver::next`].
 #[derive(Debug)]
 pub enum Happening<E> {
     /// The machine's event.
     Event(E),
-    /// A broker could not be connected to; the machine tries again on its own.
+    /// A connection attempt failed; the machine retries.
     CannotConnect {
-        /// Where.
+        /// The broker's address.
         to: Address,
-        /// Why. A TLS or SASL rejection has the kind `PermissionDenied`.
+        /// A TLS or SASL rejection has the kind `PermissionDenied`.
         error: io::Error,
     },
 }
@@ -63,12 +63,12 @@ pub struct Driver<M> {
     reporter: mpsc::Sender<News>,
     unsent: Unsent,
     frame_bytes_max: usize,
-    /// Until when nothing times out, after the process stood still.
+    /// After a process pause, timeouts are suspended until this time.
     settles: Instant,
 }
 
 impl<M: ClientMachine> Driver<M> {
-    /// Takes a machine. `frame_bytes_max` bounds the answers that are read.
+    /// Creates a plaintext driver. `frame_bytes_max` limits the size of a response.
     #[must_use]
     pub fn new(machine: M, frame_bytes_max: usize) -> Self {
         Self::with_security(machine, frame_bytes_max, &ClientSecurity::default())
@@ -81,7 +81,7 @@ impl<M: ClientMachine> Driver<M> {
     #[must_use]
     pub fn with_security(machine: M, frame_bytes_max: usize, security: &ClientSecurity) -> Self {
         let seed = sys::random().expect("the system provides random bytes");
-        // Frames wait here at most: who does not take them stops reading from the sockets.
+        // A full channel stops reads from the sockets.
         let (reporter, news) = mpsc::channel(4);
         Self {
             machine: Authenticated::new(machine, security.login.clone(), seed),
@@ -104,19 +104,18 @@ impl<M: ClientMachine> Driver<M> {
         self.machine.machine()
     }
 
-    /// Returns the machine, to be given something to do, and the time to tell it.
+    /// Returns the machine, and the current time to pass to its methods.
     pub fn machine_now(&mut self) -> (&mut M, Now) {
         (self.machine.machine_mut(), self.clock.now())
     }
 
-    /// Returns the count of what the machine has sent and no socket has taken yet. Requests that nobody answers (acks=0) are
-    /// bounded by nothing else, so who causes them waits for it.
+    /// Returns the counter of bytes not yet written to sockets. With acks=0, callers must wait on it for backpressure.
     #[must_use]
     pub fn unsent(&self) -> Unsent {
         self.unsent.clone()
     }
 
-    /// Drives until something happened. Dropping the future loses nothing.
+    /// Runs until the next event. Cancel-safe.
     pub async fn next(&mut self) -> Happening<M::Event> {
         self.machine.set_time(self.clock.now());
         loop {
@@ -155,7 +154,7 @@ impl<M: ClientMachine> Driver<M> {
                 () = time::sleep(sleep) => {
                     let now = self.clock.instant();
                     if now.since(before) >= sleep + STOOD_STILL {
-                        // What came meanwhile waits in the sockets, and must not be taken for missing.
+                        // Responses that arrived during the pause are still in the sockets, and must not time out.
                         self.settles = now.plus_millis(SETTLING_MS);
                         continue;
                     }
@@ -169,10 +168,10 @@ impl<M: ClientMachine> Driver<M> {
         }
     }
 
-    /// Ends all connections once what was sent has left: what nobody answers (acks=0) would be lost else. Gives up when no byte has
-    /// moved for `patience`. Returns how many bytes never left, those of connections that ended earlier included.
+    /// Sends all queued frames, so that acks=0 requests are not lost, and closes the connections. Gives up after `patience`
+    /// without progress. Returns the number of unsent bytes, including those of connections that closed earlier.
     pub async fn finish(mut self, patience: Duration) -> usize {
-        // Nobody takes news any more, so nobody may wait to tell some.
+        // Connection tasks must not block on a channel that is no longer read.
         self.news.close();
         let mut connections = std::mem::take(&mut self.connections);
         connections.values_mut().for_each(Connection::end);
@@ -242,11 +241,11 @@ impl<M: ClientMachine> Driver<M> {
     }
 }
 
-/// Whoever wakes so much too late was stopped, or had no processor.
+/// A wake-up this late means that the process was paused or starved of CPU.
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
-/// How long the sockets are read after that before anything times out.
+/// How long timeouts are suspended after such a pause.
 const SETTLING_MS: u64 = 200;
 
-/// The deadline is looked at again at least this often.
+/// The deadline is rechecked at least this often.
 const SLEEP_MAX: Duration = Duration::from_secs(3_600);

@@ -1,4 +1,4 @@
-//! Brokers that read slowly, or not at all.
+//! Tests the client driver against slow and stalled brokers.
 
 use std::{
     collections::VecDeque,
@@ -16,7 +16,7 @@ const FRAME: usize = 1 << 20;
 /// Several times as much as sockets buffer.
 const FRAMES: usize = 32;
 
-/// Connects, sends all frames, and says so.
+/// Connects, sends all frames, and emits an event.
 struct Talker {
     outputs: VecDeque<ClientOutput<()>>,
 }
@@ -75,7 +75,7 @@ async fn everything_leaves_however_long_it_takes_and_whatever_is_answered_meanwh
         total
     });
     assert!(matches!(driver.next().await, Happening::Event(())));
-    // All of it takes three times as long.
+    // The whole transfer takes three times this timeout.
     let left = driver.finish(Duration::from_millis(1_500)).await;
     assert_eq!(left, 0);
     assert_eq!(broker.join().unwrap(), FRAMES * FRAME);
@@ -95,7 +95,7 @@ async fn what_a_broker_does_not_take_is_counted() {
     }
 }
 
-/// Waits for an answer, but not long.
+/// Waits for a response with a short timeout.
 struct Waiter {
     outputs: VecDeque<ClientOutput<bool>>,
     deadline: Option<Instant>,

@@ -1,4 +1,4 @@
-//! What connections were given and sockets have not taken yet.
+//! Counts the bytes that are queued on connections but not yet written to sockets.
 
 use std::{io, time::Duration};
 
@@ -10,24 +10,24 @@ use tokio::{
 
 use super::transport::Transport;
 
-/// What a process that was stopped for a while gives its sockets to take more, before it believes that they do not.
+/// After a process pause, sockets get this long to make progress before they count as stalled.
 const AFTER_A_PAUSE: Duration = Duration::from_millis(100);
 
-/// Counts the bytes that are still to leave, over all connections of a driver.
+/// The unsent bytes of all connections of a driver.
 #[derive(Clone, Debug, Default)]
 pub struct Unsent(watch::Sender<Count>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Count {
     waiting: usize,
-    /// Their connections ended first.
+    /// Bytes whose connection closed before they were sent.
     lost: usize,
-    /// When bytes last left, or began to wait where none did.
+    /// When bytes were last sent, or added to an empty queue.
     moved: Option<Instant>,
 }
 
 impl Count {
-    /// For how long bytes have waited while none left.
+    /// Returns how long queued bytes have made no progress.
     fn rested(&self) -> Duration {
         match self.moved {
             Some(moved) if self.waiting > 0 => moved.elapsed(),
@@ -37,14 +37,14 @@ impl Count {
 }
 
 impl Unsent {
-    /// Waits until fewer than so many bytes are still to leave.
+    /// Waits until fewer than `bytes` are unsent.
     pub async fn below(&self, bytes: usize) {
         let mut count = self.0.subscribe();
-        // It fails only when nobody counts any more, and this is somebody who does.
+        // Cannot fail: `self` holds a sender.
         let _ = count.wait_for(|count| count.waiting < bytes).await;
     }
 
-    /// Waits until bytes have waited for so long and none has left.
+    /// Waits until queued bytes have made no progress for `patience`.
     pub async fn stuck(&self, patience: Duration) {
         loop {
             let before = *self.0.borrow();
@@ -57,7 +57,7 @@ impl Unsent {
         }
     }
 
-    /// Waits until no byte has moved for so long.
+    /// Waits until no byte has been sent for the given time.
     pub(super) async fn rests(&self, patience: Duration) {
         let mut count = self.0.subscribe();
         let mut wait = patience;
@@ -74,13 +74,11 @@ impl Unsent {
         self.0.borrow().waiting
     }
 
-    /// Returns how many bytes never left.
     pub(super) fn bytes(&self) -> usize {
         let count = *self.0.borrow();
         count.waiting + count.lost
     }
 
-    /// Counts a frame from now on.
     pub(super) fn frame(&self, bytes: Bytes) -> Frame {
         self.0.send_modify(|count| {
             if count.waiting == 0 {
@@ -95,7 +93,7 @@ impl Unsent {
     }
 }
 
-/// What is left of a frame. It counts until it is sent or dropped, whatever ends its connection.
+/// The unsent part of a frame. It is counted until it is sent or dropped.
 #[derive(Debug)]
 pub(super) struct Frame {
     left: Bytes,
@@ -103,7 +101,6 @@ pub(super) struct Frame {
 }
 
 impl Frame {
-    /// Gives the frame to a socket.
     pub(super) async fn write(mut self, transport: &Transport) -> io::Result<()> {
         while self.left.has_remaining() {
             let sent = transport.write(&self.left).await?;

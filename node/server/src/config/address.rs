@@ -1,4 +1,4 @@
-//! Which address to tell clients when a listener is open on all of them.
+//! Chooses the advertised host of a listener that is bound to the wildcard address.
 
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
@@ -6,7 +6,6 @@ use dns_lookup::{AddrInfoHints, getaddrinfo};
 
 use super::listeners::unbracketed;
 
-/// Returns whether a host stands for "all addresses of this machine", which no client can connect to.
 pub(super) fn is_wildcard(host: &str) -> bool {
     host.is_empty()
         || unbracketed(host)
@@ -14,8 +13,7 @@ pub(super) fn is_wildcard(host: &str) -> bool {
             .is_ok_and(|address| address.to_canonical().is_unspecified())
 }
 
-/// Chooses a host by which this machine can be reached: its canonical name if its name can be resolved, as Kafka does, else the
-/// address it uses towards others, else itself only.
+/// Returns the canonical host name if it resolves, as Kafka does; else the outbound IP address; else the loopback host.
 pub(super) fn reachable_host() -> String {
     let uname = rustix::system::uname();
     canonical_name(&uname.nodename().to_string_lossy())
@@ -40,10 +38,10 @@ fn canonical_name(name: &str) -> Option<String> {
     Some(canonical.unwrap_or_else(|| name.to_owned()))
 }
 
-/// Asks the routing table which address a packet to the outside would carry; none is sent.
+/// Looks up the source address of outbound packets in the routing table, without sending any.
 fn outward_address() -> Option<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-    // An address of the block reserved for documentation: nobody has it.
+    // An unassigned address, reserved for documentation.
     socket.connect((Ipv4Addr::new(192, 0, 2, 1), 9)).ok()?;
     let address = socket.local_addr().ok()?.ip();
     (!address.is_unspecified() && !address.is_loopback()).then_some(address)

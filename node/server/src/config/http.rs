@@ -1,4 +1,4 @@
-//! `seedlog.http.listener`.
+//! Binds `seedlog.http.listener`.
 
 use std::net::TcpListener;
 
@@ -18,7 +18,6 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
 }
 
 impl NodeConfig {
-    /// Binds the HTTP listener, if one is configured.
     pub(crate) fn bind_http(&self) -> Result<Option<TcpListener>, BindError> {
         let Some((host, port)) = self
             .properties

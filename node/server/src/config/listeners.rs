@@ -1,4 +1,4 @@
-//! Listeners: where sockets are bound, and what clients are told.
+//! Parses, validates and binds `listeners` and `advertised.listeners`.
 
 use std::{
     collections::BTreeMap,
@@ -22,17 +22,17 @@ use super::{
 /// A listener: for clients and other brokers, or for the controller quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenerConfig {
-    /// Its name.
+    /// The listener name, in upper case.
     pub name: String,
     /// The host to bind; empty for all addresses.
     pub host: String,
     /// The port to bind; 0 lets the system choose.
     pub port: u16,
-    /// The host that clients are told.
+    /// The host advertised to clients.
     pub advertised_host: String,
-    /// The port that clients are told; 0 for the one that was bound.
+    /// The port advertised to clients; 0 means the bound port.
     pub advertised_port: u16,
-    /// Whom it serves.
+    /// Whether it is a broker or a controller listener.
     pub kind: protocol::Listener,
 }
 
@@ -40,11 +40,11 @@ pub struct ListenerConfig {
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address} (listener {name}): {cause}{}", hint(.cause))]
 pub struct BindError {
-    /// The listener.
+    /// The listener name.
     pub name: String,
-    /// The address.
+    /// The address that could not be bound.
     pub address: String,
-    /// Why.
+    /// The operating system's error.
     #[source]
     pub cause: io::Error,
 }
@@ -65,12 +65,10 @@ fn hint(cause: &io::Error) -> &'static str {
 }
 
 impl ListenerConfig {
-    /// Returns whether it is one of the controller quorum.
     pub(super) fn is_controller(&self) -> bool {
         self.kind == protocol::Listener::Controller
     }
 
-    /// Binds the socket.
     pub(super) fn bind(&self, properties: &OverrideMap) -> Result<TcpListener, BindError> {
         let bound = if self.host.is_empty() {
             // One socket for both families where the system has IPv6, as Java does.
@@ -80,7 +78,7 @@ impl ListenerConfig {
             TcpListener::bind((unbracketed(&self.host), self.port))
         };
         let listening = bound.and_then(|listener| {
-            // Said again with a longer queue: when many clients reconnect at once, the default loses some for seconds.
+            // Listen again with a longer backlog: the default delays clients for seconds when many reconnect at once.
             let number = |name: &str| properties.get(name)?.parse::<i32>().ok();
             let backlog = number("socket.listen.backlog.size").unwrap_or(0);
             rustix::net::listen(&listener, BACKLOG.max(backlog))?;
@@ -170,7 +168,7 @@ pub(super) fn read(
     listeners
 }
 
-/// Checks that a controller can be reached by the others, and that a broker alone does not pretend to be one.
+/// Checks that a controller has a controller listener, and that a broker-only node has none.
 fn check_controllers(
     roles: Roles,
     controllers: &[Endpoint],
@@ -197,7 +195,7 @@ fn check_controllers(
     }
 }
 
-/// Tells other controllers where one listens. An entry in `controller.quorum.voters` overrides this.
+/// Chooses a controller listener's advertised address. An entry in `controller.quorum.voters` overrides it.
 fn advertise_in_quorum(bound: Endpoint, advertised: Option<&[Endpoint]>) -> ListenerConfig {
     let mut advertised = advertised.unwrap_or(&[]).iter();
     let told = advertised
@@ -221,7 +219,7 @@ fn is_named(endpoints: &[Endpoint], name: &str) -> bool {
     endpoints.iter().any(|endpoint| endpoint.name == name)
 }
 
-/// Decides what clients are told about a listener: never an address that stands for all.
+/// Chooses a listener's advertised address, which is never a wildcard.
 fn advertise(
     bound: Endpoint,
     advertised: Option<&[Endpoint]>,
@@ -318,7 +316,7 @@ fn read_endpoint(text: &str) -> Option<Endpoint> {
         return None;
     }
     Some(Endpoint {
-        // Kafka's names of listeners are the same in any case.
+        // Listener names are case-insensitive, as in Kafka.
         name: name.to_ascii_uppercase(),
         host: host.to_owned(),
         port,
@@ -341,8 +339,7 @@ pub(super) fn unbracketed(host: &str) -> &str {
         .unwrap_or(host)
 }
 
-/// Rejects listeners without a valid security protocol; a broker alone binds none of the
-/// controllers' listeners, but connects to them.
+/// Rejects listeners without a valid security protocol. That includes the controller listeners that a broker only connects to.
 fn check_protocols(
     settings: &StaticConfig,
     bound: &[Endpoint],

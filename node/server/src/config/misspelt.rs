@@ -1,8 +1,8 @@
-//! Finds unknown settings that ask for security. Ignoring one, as other unknown settings are, would leave the node open.
+//! Finds misspelt security settings. Ignoring them like other unknown settings would leave the node unprotected.
 
 use seedlog_core::config::{OverrideMap, broker_key};
 
-/// What a setting's value must say to ask for security.
+/// The kind of value with which a setting enables security.
 #[derive(Clone, Copy)]
 enum Wants {
     Protocol,
@@ -26,12 +26,12 @@ const GUARDS: [(&str, Wants, bool); 11] = [
     ("tlsclientauth", Wants::Certificate, false),
 ];
 
-/// What shells, container images and templates put before a name.
+/// Prefixes that shells, container images and templates add to a name.
 const PREFIXES: [&str; 7] = [
     "export", "kafka", "cfg", "config", "server", "broker", "seedlog",
 ];
 
-/// Returns the unknown settings that ask for security.
+/// Returns the unknown settings that are meant to enable security.
 pub(super) fn find(settings: &OverrideMap) -> impl Iterator<Item = &str> {
     let found = settings.iter().filter(|(name, value)| {
         // The core checks what follows a listener's prefix, if any listener is secured.

@@ -1,8 +1,8 @@
-//! What a node is told at its start: Kafka's property names, read, checked, and turned into what the parts need.
+//! Reads and validates a node's static configuration, which uses Kafka's property names.
 //!
-//! Names, types, defaults and bounds are the core's table ([`seedlog_core::config`]); this module adds what only the driver
-//! knows: sockets, addresses that clients can use, folders. What Kafka has and this release has not is refused by name when
-//! ignoring it could lose data or let somebody in; else it is noted.
+//! [`seedlog_core::config`] defines names, types, defaults and bounds; this module adds sockets, advertised addresses and
+//! directories. An unsupported Kafka setting is rejected if ignoring it could lose data or weaken security, and otherwise gets a
+//! note.
 
 use std::{
     collections::BTreeMap,
@@ -53,20 +53,20 @@ const INTERNAL_TOPIC_REPLICAS: [&str; 5] = [
     "transaction.state.log.min.isr",
 ];
 
-/// Everything a node needs to know to start.
+/// A node's validated startup configuration.
 #[derive(Clone)]
 pub struct NodeConfig {
-    /// This node.
+    /// The value of `node.id`.
     pub node_id: NodeId,
-    /// Where clients, brokers and controllers are accepted.
+    /// The broker and controller listeners.
     pub listeners: Vec<ListenerConfig>,
     /// The controller voters.
     pub voters: Vec<Voter>,
-    /// Where the logs are.
+    /// The log directories.
     pub log_dirs: Vec<PathBuf>,
-    /// What connections may use.
+    /// The limits on connections and requests.
     pub limits: Limits,
-    /// What is worth saying to the person who wrote the settings.
+    /// Messages about the settings, for the operator.
     pub notes: Vec<String>,
     pub(crate) security: NodeSecurity,
     pub(crate) network_threads: usize,
@@ -74,31 +74,31 @@ pub struct NodeConfig {
     properties: BTreeMap<String, String>,
 }
 
-/// Why a node cannot start with its settings; all reasons at once, each with its cure.
+/// Why a node cannot start with its settings. Lists every problem with its fix.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SettingsError {
     /// The property file cannot be read.
     #[error("cannot read {}: {cause}", .path.display())]
     Unreadable {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The read error.
         #[source]
         cause: io::Error,
     },
     /// An override has no `=`.
     #[error("--override {text}: expected NAME=VALUE, for example --override num.partitions=3")]
     Override {
-        /// What was given.
+        /// The override as it was given.
         text: String,
     },
-    /// Settings are refused.
+    /// Settings are invalid or unsupported.
     #[error("{0}")]
     Refused(Problems),
 }
 
-/// Reasons to refuse settings, one line each.
+/// Configuration errors, one line each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Problems(Vec<String>);
 
@@ -127,11 +127,11 @@ impl fmt::Display for Problems {
 }
 
 impl NodeConfig {
-    /// Checks settings; of a name given more than once, the last value counts.
+    /// Validates settings. The last value of a repeated name wins.
     ///
     /// # Errors
     ///
-    /// When settings are refused: all reasons at once.
+    /// If settings are invalid; the error lists all problems.
     pub fn from_settings(
         settings: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, SettingsError> {
@@ -219,7 +219,7 @@ impl NodeConfig {
             .collect()
     }
 
-    /// Says to the broker what it needs to know; ports chosen by the system are those that were bound.
+    /// Builds the broker's configuration, with the bound ports in place of port 0.
     #[must_use]
     pub fn broker_config(&self, bound: &[TcpListener]) -> BrokerConfig {
         let listeners = self.listeners.iter().zip(bound).map(|(listener, bound)| {
@@ -269,7 +269,7 @@ impl NodeConfig {
         properties
     }
 
-    /// Makes this node one voter of several that are known only once all are bound.
+    /// Sets the voters, for a quorum whose addresses are known only after all nodes have bound their sockets.
     #[doc(hidden)]
     pub fn join_quorum(&mut self, voters: &[Voter]) {
         let list: Vec<String> = voters
@@ -282,7 +282,7 @@ impl NodeConfig {
     }
 }
 
-/// Says that others will look for this voter elsewhere than where it listens, which only a forwarded port makes right.
+/// Adds a note if this voter's listed port differs from its listener's, which works only with port forwarding.
 fn note_other_port(
     node_id: NodeId,
     voters: &[Voter],
@@ -306,7 +306,7 @@ fn note_other_port(
     }
 }
 
-/// The settings as they were given, but for the name of a listener, which the core compares as it stands in the list of them.
+/// Returns the given settings with listener names normalised, because the core compares them exactly.
 fn properties(settings: &StaticConfig) -> BTreeMap<String, String> {
     let mut properties = settings.values().clone();
     if let Some(name) = properties.get_mut("inter.broker.listener.name") {
@@ -372,13 +372,12 @@ fn log_dirs(
     dirs
 }
 
-/// Makes an absolute path, so that a relative one is named in full wherever it is reported.
+/// Messages report absolute paths.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Finds the listeners that no client needs: the controllers', and that between brokers where clients have another (as Kafka's
-/// protected listener).
+/// Returns the controller listeners, and the inter-broker listener if clients have another (Kafka's protected listener).
 fn listeners_of_nodes(settings: &StaticConfig, listeners: &[ListenerConfig]) -> Vec<u16> {
     let of_brokers = listeners
         .iter()

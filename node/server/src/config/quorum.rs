@@ -1,4 +1,4 @@
-//! Who this node is, what it does, and who votes.
+//! Reads the node id, the process roles and the quorum voters.
 
 use std::{
     fs, io,
@@ -19,17 +19,15 @@ use super::{
     listeners::{split_host_port, unbracketed},
 };
 
-/// What a node does in its cluster (`process.roles`).
+/// `process.roles`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Roles {
-    /// It keeps logs and serves clients.
     pub(super) broker: bool,
-    /// It votes.
     pub(super) controller: bool,
 }
 
 impl Roles {
-    /// Reads the roles; a node that is told none has both.
+    /// Defaults to both roles.
     pub(super) fn read(settings: &StaticConfig) -> Self {
         let Some(roles) = settings.text("process.roles") else {
             return Self {
@@ -45,7 +43,7 @@ impl Roles {
     }
 }
 
-/// Reads the node's id and the voters; a node that is told neither is number 1 and votes alone.
+/// Defaults to node 1 as the only voter.
 pub(super) fn read(
     settings: &StaticConfig,
     roles: Roles,
@@ -82,7 +80,7 @@ pub(super) fn read(
     (node_id, voters)
 }
 
-/// Kafka's rules on who must be among the voters and who must not.
+/// Checks the roles against the voter list, as Kafka does.
 fn check_membership(roles: Roles, node_id: NodeId, voters: &[Voter], problems: &mut Problems) {
     let votes = voters.iter().any(|voter| voter.node_id == node_id);
     if voters.is_empty() && !roles.controller {
@@ -237,7 +235,7 @@ fn resolve(host: &str) -> Vec<IpAddr> {
     found.into_iter().flatten().map(|it| it.ip()).collect()
 }
 
-/// A voter without peers needs no address: nobody dials it.
+/// The only voter needs no address.
 fn alone(node_id: NodeId) -> Voter {
     Voter {
         node_id,
@@ -294,5 +292,5 @@ fn read_voter(text: &str) -> Option<Voter> {
     })
 }
 
-/// The id of a node that was not given one.
+/// The default `node.id`.
 const LONE_NODE: i32 = 1;

@@ -6,14 +6,14 @@ fn settings(lines: &str) -> Result<NodeConfig, SettingsError> {
     NodeConfig::from_settings(properties.map(|property| (property.name, property.value)))
 }
 
-/// The one reason for which settings are refused.
+/// Returns the only error in these settings.
 fn refusal(lines: &str) -> String {
     match settings(lines) {
         Err(SettingsError::Refused(problems)) => {
             assert_eq!(problems.lines().len(), 1, "{problems}");
             problems.lines()[0].clone()
         }
-        other => panic!("not refused: {other:?}"),
+        other => panic!("not rejected: {other:?}"),
     }
 }
 

@@ -1,10 +1,10 @@
-//! Settings of Kafka whose silent loss would lose data, let somebody in, or leave somebody waiting for a feature.
+//! Rejects unsupported Kafka settings that, if ignored, would lose data, weaken security or hide a missing feature.
 
 use seedlog_core::config::{OverrideMap, StaticConfig};
 
 use super::Problems;
 
-/// Refuses classes before their values are checked, which would only say that they could not be found.
+/// Rejects plugin classes before validation, which would only report them as not found.
 pub(super) fn take_classes(settings: &mut OverrideMap, problems: &mut Problems) {
     for (name, what) in CLASSES {
         let value = settings.remove(*name);
@@ -16,7 +16,6 @@ pub(super) fn take_classes(settings: &mut OverrideMap, problems: &mut Problems) 
     }
 }
 
-/// Refuses what this release cannot do and must not pretend to.
 pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
     for (name, what) in SWITCHES {
         if settings
@@ -36,7 +35,7 @@ pub(super) fn check(settings: &StaticConfig, problems: &mut Problems) {
     }
 }
 
-/// Classes that Kafka would load and that are asked before something is allowed or done.
+/// Plugins that Kafka consults before it allows or performs an operation.
 const CLASSES: &[(&str, &str)] = &[
     (
         "create.topic.policy.class.name",

@@ -50,7 +50,7 @@ struct Node {
     is_exiting: bool,
 }
 
-/// What happens to the frames that a fault holds.
+/// The fate of the frames that a fault holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hold {
     Keep,
@@ -159,7 +159,7 @@ impl State {
 }
 
 impl Registry {
-    /// For the brokers 1 to `brokers`.
+    /// Creates a registry for the brokers 1 to `brokers`.
     pub fn new(brokers: usize) -> Self {
         let state = State {
             brokers,

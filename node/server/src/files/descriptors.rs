@@ -1,4 +1,4 @@
-//! How many files may be open at once, and what to do when there are too many.
+//! Budgets file descriptors and handles their exhaustion.
 
 use std::{
     fs::File,
@@ -17,8 +17,7 @@ use rustix::{
     process::{Resource, Rlimit, getrlimit, setrlimit},
 };
 
-/// An open file. It counts until the last who holds it lets go: a range on its way to a slow reader keeps its file open, whatever
-/// the table has closed since.
+/// Counts against the budget until its last reference is dropped. A response to a slow reader can outlive the table's reference.
 #[derive(Debug)]
 pub(crate) struct OpenFile {
     file: File,
@@ -26,7 +25,6 @@ pub(crate) struct OpenFile {
 }
 
 impl OpenFile {
-    /// Takes a file that was opened, and counts it.
     pub(super) fn new(file: File, count: &Arc<AtomicUsize>) -> Arc<Self> {
         count.fetch_add(1, Ordering::Relaxed);
         Arc::new(Self {
@@ -50,8 +48,7 @@ impl Drop for OpenFile {
     }
 }
 
-/// Finds out how many files one of several nodes of this process may hold open, and as many sockets beside them, after asking for
-/// as many descriptors as the hard limit allows.
+/// Raises the soft limit to the hard limit. Returns each node's budget of open files, which is also its budget of sockets.
 pub(crate) fn descriptors_share(nodes: usize) -> usize {
     static TOLD: Once = Once::new();
     let limit = descriptors_max();
@@ -67,7 +64,7 @@ pub(crate) fn descriptors_share(nodes: usize) -> usize {
     share
 }
 
-/// Halves what is left beside the reserve: files and sockets must not starve each other.
+/// Splits the unreserved descriptors evenly, so that files and sockets cannot starve each other.
 fn share_of(limit: usize, nodes: usize) -> usize {
     let own = limit / nodes.max(1);
     let reserve = RESERVE.min(own / 2);
@@ -91,7 +88,7 @@ fn descriptors_max() -> usize {
     })
 }
 
-/// Returns whether something failed only because this process, or the whole system, has too many files open.
+/// Returns whether the process or the system is out of descriptors.
 pub(super) fn is_shortage(error: &io::Error) -> bool {
     matches!(
         error.raw_os_error().map(Errno::from_raw_os_error),
@@ -99,7 +96,6 @@ pub(super) fn is_shortage(error: &io::Error) -> bool {
     )
 }
 
-/// Gives others a moment to close some files.
 pub(super) fn wait_for_descriptors() {
     static TOLD: Once = Once::new();
     TOLD.call_once(|| {
@@ -108,7 +104,7 @@ pub(super) fn wait_for_descriptors() {
     thread::sleep(PAUSE);
 }
 
-/// Does what needs a descriptor, however long it takes until there is one.
+/// Retries `act` until a descriptor is available.
 pub(super) fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match act() {
@@ -118,14 +114,12 @@ pub(super) fn patiently<T>(mut act: impl FnMut() -> io::Result<T>) -> io::Result
     }
 }
 
-/// Kept for what is neither a log's file nor a client: the standard streams, the event loop, locks, listeners, links to other
-/// nodes, and folders, which disk threads open for a moment each.
+/// For standard streams, the event loop, locks, listeners, inter-node connections, and directories that disk threads open briefly.
 const RESERVE: usize = 64;
 
-/// With fewer files and connections than this people had better know.
+/// A smaller budget is logged.
 const SHARE_FEW: usize = 1000;
 
-/// How long to wait before a descriptor is looked for again.
 const PAUSE: Duration = Duration::from_millis(10);
 
 #[cfg(test)]

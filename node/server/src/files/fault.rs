@@ -1,4 +1,4 @@
-//! What an error of the operating system means to the core.
+//! Maps operating system errors to the core's storage faults.
 
 use std::io;
 

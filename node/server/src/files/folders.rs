@@ -1,4 +1,4 @@
-//! Operations on folders and on what they list.
+//! Directory operations: list, create, rename and remove.
 
 use std::{fs, io};
 
@@ -15,7 +15,7 @@ impl Files {
         let place = self.table.locate(dir)?;
         for entry in self.table.with_descriptor(|| fs::read_dir(&place))? {
             let entry = entry?;
-            // A name that is not text is none of ours, and the core could not ask for it.
+            // The core neither creates nor can address a name that is not UTF-8.
             let Ok(name) = entry.file_name().into_string() else {
                 continue;
             };
@@ -86,7 +86,7 @@ impl Files {
         Ok(())
     }
 
-    /// Has a worker remove a folder; `None` unless it cannot be asked to.
+    /// Submits the removal to a worker. Returns `None` unless that fails.
     pub(super) fn remove_dir(&mut self, id: OpId, dir: &FilePath) -> Option<io::Result<OpResult>> {
         match self.prepare_removal(id, dir) {
             Ok(job) => {
@@ -100,7 +100,7 @@ impl Files {
     fn prepare_removal(&mut self, id: OpId, dir: &FilePath) -> io::Result<Job> {
         let path = self.table.locate(dir)?;
         let detached = self.table.detach(dir)?;
-        // Nothing in a folder that is on its way out needs to be durable.
+        // A directory that is being removed needs no fsync.
         self.places.remove(dir, || Ok(()))?;
         self.table.removed(&detached);
         Ok(Job::RemoveDir { id, path })

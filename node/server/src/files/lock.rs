@@ -1,4 +1,4 @@
-//! One process per log directory.
+//! Locks a log directory against other processes and nodes.
 
 use std::{
     collections::BTreeSet,
@@ -16,10 +16,10 @@ use rustix::{
 
 use super::workers::locked;
 
-/// Name of the lock file in a log directory; Kafka's own, so that the two keep out of each other's folders.
+/// The same name as Kafka's, so that the two exclude each other.
 pub(crate) const LOCK_FILE: &str = ".lock";
 
-/// A log directory that this process alone uses; released when dropped or when the process ends in any way.
+/// An exclusive lock on a log directory, released on drop or process exit.
 #[derive(Debug)]
 pub struct DirLock {
     /// The lock file, if this start created it and has not succeeded yet. A rejected start leaves nothing behind.
@@ -62,38 +62,38 @@ impl Drop for Claim {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogDirError {
-    /// The folder cannot be created.
+    /// The directory cannot be created.
     #[error("cannot create the log directory {}: {cause}; choose a writable path with log.dirs (--data for seedlog dev)", .dir.display())]
     Create {
-        /// The folder.
+        /// The log directory.
         dir: PathBuf,
-        /// Why.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
     /// The lock file cannot be made.
     #[error("cannot lock the log directory {}: {cause}; this user needs write access to it", .dir.display())]
     Lock {
-        /// The folder.
+        /// The log directory.
         dir: PathBuf,
-        /// Why.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
-    /// Another process uses the folder.
+    /// Another process holds the lock.
     #[error(
         "the log directory {} is in use by another process; stop that process, or use another directory",
         .dir.display()
     )]
     InUse {
-        /// The folder.
+        /// The log directory.
         dir: PathBuf,
     },
 }
 
 impl DirLock {
-    /// Creates the folder when it is missing and takes its lock; appends to `unsynced` the folders in which new entries made
-    /// it: the core syncs entries below its log directories, but cannot sync the entry that is one.
+    /// Creates the directory if needed and locks it. Appends the ancestors that got new entries to `unsynced`, because the core
+    /// can fsync only within a log directory.
     pub fn take(dir: &Path, unsynced: &mut Vec<PathBuf>) -> Result<Self, LogDirError> {
         let missing = dir
             .ancestors()

@@ -1,14 +1,11 @@
-//! The file operations of the core, performed on a real file system.
+//! Performs the core's file operations on a real file system.
 //!
-//! What does not block is done at once and completes in the same turn: opening, writing to the page cache, reading what the
-//! page cache holds, truncating, renaming, listing. What blocks goes to worker threads: syncs, reads that miss the page cache,
-//! removal of whole folders. Operations on one file keep their order across the two: while a worker reads a file, what would
-//! change the bytes that it reads waits. A sync stands outside that order, as its contract allows: it covers what had completed
-//! before it was submitted, and writes that follow do not wait for it.
+//! Non-blocking operations complete in the same event loop turn: open, buffered write, cached read, truncate, rename and list.
+//! Workers run fsyncs, uncached reads and directory removals. Operations on a file keep their order: a change waits for a worker's
+//! read of the same bytes. An fsync is unordered: it covers the writes completed before its submission, and delays no later write.
 //!
-//! Where there is nobody to keep waiting the thread itself waits for syncs, which saves two wake-ups of a thread in each: before
-//! the node serves anybody, and while only one connection is in use and one file is synced again and again, whose next answer
-//! needs the sync anyway. All that are due at the end of a turn are done beside each other.
+//! The event loop itself blocks on fsyncs, saving two wake-ups each, when that delays no other client: during startup, and while a
+//! single active connection fsyncs one file repeatedly. All fsyncs due at the end of a turn run in parallel.
 
 use std::{
     io::{self, IoSlice},
@@ -75,22 +72,21 @@ pub struct Files {
     pending: PendingWrites,
     reserve: Reserve,
     above: FoldersAbove,
-    /// Whether clients are served.
     is_serving: bool,
     /// Whether at most one connection is in use.
     is_alone: bool,
     usual: Usual,
-    /// A folder that the last operation made: it needs no look to know what it holds.
+    /// The directory that the last operation created, which is known to be empty.
     just_created: Option<FilePath>,
     waiting: Waiting,
     reads: TurnReads,
-    /// Memory for reads: that of the last one is in the processor's cache, and new memory costs more than the read itself.
+    /// Reused buffers stay in the CPU cache; fresh memory costs more than the read.
     buffers: Buffers,
     locks: Vec<DirLock>,
 }
 
-/// Folders above the log directories that got new entries at the start. Every sync covers them until one that did has succeeded:
-/// a file is only as durable as the path that leads to it.
+/// Ancestors of the log directories that got new entries at startup. Every fsync includes them until one succeeds, because a file
+/// is durable only if its path is.
 #[derive(Debug, Default)]
 struct FoldersAbove {
     unsynced: Vec<Arc<Place>>,
@@ -106,9 +102,8 @@ impl FoldersAbove {
 }
 
 impl Files {
-    /// Locks the log directories, creating missing ones, and holds at most `open_max` files open while it can.
-    ///
-    /// Results of work that blocks arrive at `done` and go back in by [`on_done`](Self::on_done).
+    /// Creates and locks the log directories. `open_max` is a soft limit on open files. Workers send their results to `done`, and
+    /// the caller passes them to [`on_done`](Self::on_done).
     pub(crate) fn open(
         dirs: &[PathBuf],
         open_max: usize,
@@ -144,7 +139,7 @@ impl Files {
         })
     }
 
-    /// Drops memory that no read has needed for a while.
+    /// Frees unused read buffers.
     pub(crate) fn shrink(&mut self) {
         self.buffers.shrink();
     }
@@ -163,7 +158,7 @@ impl Files {
         self.is_serving
     }
 
-    /// Has the next write of records ask how full the disk is. To be called every second or so.
+    /// Makes the next record write check the free space. Call this about once a second.
     pub(crate) const fn ask_for_space(&mut self) {
         self.reserve.ask_again();
     }
@@ -183,19 +178,16 @@ impl Files {
         self.workers.take_fsync_progress()
     }
 
-    /// Notes that clients depend on this thread from now on.
     pub(crate) fn begin_service(&mut self) {
         self.locks.iter_mut().for_each(DirLock::keep_file);
         self.is_serving = true;
     }
 
-    /// Notes whether at most one connection is in use, which nothing but its own requests can hold up.
     pub(crate) const fn be_alone(&mut self, is_alone: bool) {
         self.is_alone = is_alone;
     }
 
-    /// Performs an operation, or hands it to a worker; what completes at once is appended to `completed`. A write may wait for
-    /// others until [`write_pending`](Self::write_pending).
+    /// Runs an operation or submits it to a worker. A write may be buffered until [`write_pending`](Self::write_pending).
     pub(crate) fn submit(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
         if let Some(entry) = file_of(&op.op).and_then(|file| self.table.entry(file))
             && entry.order.holds_back(&op.op)
@@ -206,7 +198,6 @@ impl Files {
         self.start(op, completed);
     }
 
-    /// Performs an operation whose turn it is.
     fn start(&mut self, op: StorageOp, completed: &mut Vec<Completion>) {
         let StorageOp { id, op } = op;
         if op.file().is_some_and(|file| self.waiting.writes_to(file)) {
@@ -219,7 +210,7 @@ impl Files {
             FileOp::Write { file, ref data, .. }
                 if data.leaves_reserve && !self.has_room(file, data) =>
             {
-                // What was written to the file before ends before.
+                // Earlier writes to the file must complete first.
                 self.write_pending(completed);
                 let result = Err(fault(&Errno::NOSPC.into()));
                 completed.push(Completion { id, result });
@@ -235,7 +226,7 @@ impl Files {
                 self.pending.push(id, file, at, data);
             }
             op => {
-                // Whatever follows a write, on its file or not, finds it done.
+                // Every later operation, on any file, must see the pending writes.
                 self.write_pending(completed);
                 if let Some(result) = self.perform(id, op) {
                     let result = result.map_err(|error| fault(&error));
@@ -245,12 +236,11 @@ impl Files {
         }
     }
 
-    /// Performs writes that wait; their completions are appended.
     pub(crate) fn write_pending(&mut self, completed: &mut Vec<Completion>) {
         self.with_pending(|pending, file| pending.perform(file, completed));
     }
 
-    /// Performs writes that wait, and keeps their completions until [`write_pending`](Self::write_pending).
+    /// Performs the pending writes, but holds their completions until [`write_pending`](Self::write_pending).
     pub(crate) fn write_early(&mut self) {
         self.with_pending(PendingWrites::perform_early);
     }
@@ -272,7 +262,7 @@ impl Files {
         act(&mut self.pending, handle);
     }
 
-    /// Notes that a worker ended an operation: its completion is appended, then those of operations that waited for it.
+    /// Appends a worker's completion, then runs the operations that waited for it.
     pub(crate) fn on_done(
         &mut self,
         completion: Completion,
@@ -293,7 +283,7 @@ impl Files {
         self.write_pending(completed);
     }
 
-    /// Performs an operation; `None` when a worker does.
+    /// Returns `None` if the operation completes later.
     fn perform(&mut self, id: OpId, op: FileOp) -> Option<io::Result<OpResult>> {
         let done = |()| OpResult::Done;
         if !matches!(op, FileOp::List { .. }) {
@@ -322,7 +312,7 @@ impl Files {
         })
     }
 
-    /// Returns whether records may take so many bytes more of the disk on which a file is.
+    /// Returns whether the disk space reserve allows this write.
     fn has_room(&mut self, file: FileId, data: &WriteData) -> bool {
         let table = &self.table;
         self.reserve

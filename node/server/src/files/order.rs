@@ -1,39 +1,35 @@
-//! The order of operations on one file while workers read it.
+//! Orders the operations on one file while workers read it.
 //!
-//! Reads run beside each other, and so does what is written behind all of them: an append need not wait for a disk that looks for
-//! old records. Whatever could change the bytes that are being read waits, and everything after it does, too.
+//! Reads run concurrently with each other and with writes past their end, so an append never waits for a cold read. An operation
+//! that could change the bytes being read waits, and so do all later ones.
 
 use std::collections::VecDeque;
 
 use seedlog_core::storage::{FileOp, StorageOp};
 
-/// Reads that workers do, and what waits for them.
+/// The reads in flight on a file, and the operations that they block.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     reads: usize,
-    /// Where the last of the bytes end that are being read.
+    /// The highest end position of the reads in flight.
     reads_end: u64,
     waiting: VecDeque<StorageOp>,
 }
 
 impl Order {
-    /// Returns whether an operation has to wait.
     pub(super) fn holds_back(&self, op: &FileOp) -> bool {
         !self.waiting.is_empty() || self.conflicts(op)
     }
 
-    /// Lets an operation wait behind the others that do.
     pub(super) fn wait(&mut self, op: StorageOp) {
         self.waiting.push_back(op);
     }
 
-    /// Notes that a worker reads bytes, the last of them before `end`.
     pub(super) fn begin_read(&mut self, end: u64) {
         self.reads += 1;
         self.reads_end = self.reads_end.max(end);
     }
 
-    /// Notes that a worker has read.
     pub(super) const fn end_read(&mut self) {
         self.reads = self.reads.saturating_sub(1);
         if self.reads == 0 {
@@ -41,7 +37,7 @@ impl Order {
         }
     }
 
-    /// Returns the operation that has waited longest, if it need not wait any more.
+    /// Takes the oldest waiting operation, unless it is still blocked.
     pub(super) fn take_free(&mut self) -> Option<StorageOp> {
         let next = self.waiting.front()?;
         if self.conflicts(&next.op) {

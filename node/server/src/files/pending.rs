@@ -1,6 +1,6 @@
-//! Writes that wait for the end of the turn, so that those which follow each other in a file are one call.
+//! Coalesces the contiguous writes of one event loop turn into one system call.
 //!
-//! Batches that arrive together land in the page cache together: four of 16 KiB cost a third less than one by one.
+//! Four batches of 16 KiB cost a third less together than one by one.
 
 use std::{
     fs::File,
@@ -12,38 +12,36 @@ use seedlog_core::storage::{Completion, FileId, OpId, OpResult, WriteData};
 
 use super::{descriptors::OpenFile, fault::fault};
 
-/// Writes to one file, each of which begins where the one before it ends.
+/// Contiguous writes to one file.
 #[derive(Debug, Default)]
 pub(super) struct PendingWrites {
     file: Option<FileId>,
     at: u64,
-    /// Bytes of all, those already written among them.
+    /// The total size, including early writes.
     len: usize,
     /// How many bytes were written [early](Self::perform_early).
     early: usize,
     writes: Vec<(OpId, WriteData)>,
-    /// The ends of early writes.
+    /// The completions of early writes.
     ended: Vec<Completion>,
 }
 
 impl PendingWrites {
-    /// Returns the file that is written to, if there is anything to write or to tell.
+    /// Returns the file, if any writes or completions are pending.
     pub(super) const fn file(&self) -> Option<FileId> {
         self.file
     }
 
-    /// Returns whether a write can join those that wait.
     pub(super) fn continues(&self, file: FileId, at: u64, data: &WriteData) -> bool {
         let end = self.at.checked_add(to_u64(self.len));
         self.file == Some(file) && end == Some(at) && self.has_room(data.len())
     }
 
-    /// Returns whether so many bytes more can join.
     pub(super) const fn has_room(&self, bytes: usize) -> bool {
         self.writes.len() < WRITES_MAX && self.len.saturating_add(bytes) <= WAITING_BYTES_MAX
     }
 
-    /// Lets a write wait; it must continue those that wait already, or be the first.
+    /// The write must be the first, or contiguous with the pending ones.
     pub(super) fn push(&mut self, id: OpId, file: FileId, at: u64, data: WriteData) {
         if self.file.is_none() {
             self.file = Some(file);
@@ -53,7 +51,7 @@ impl PendingWrites {
         self.writes.push((id, data));
     }
 
-    /// Performs what waits, without telling its end yet: so that what joins later ends together with it.
+    /// Writes now but holds the completions, so that later writes complete together with these.
     pub(super) fn perform_early(&mut self, file: io::Result<&OpenFile>) {
         let mut ended = std::mem::take(&mut self.ended);
         self.write(file, &mut ended);
@@ -61,7 +59,7 @@ impl PendingWrites {
         self.early = self.len;
     }
 
-    /// Performs what waits and appends the completions. After a failure, what was written in whole has succeeded all the same.
+    /// Writes and appends the completions. After an error, the writes that were fully written still succeed.
     pub(super) fn perform(&mut self, file: io::Result<&OpenFile>, completed: &mut Vec<Completion>) {
         completed.append(&mut self.ended);
         self.write(file, completed);
@@ -94,7 +92,7 @@ impl PendingWrites {
     }
 }
 
-/// Writes all slices, with one call where the system takes them whole; returns how many bytes were written in any case.
+/// Writes all slices with vectored calls. Returns the bytes written, even after an error.
 pub(super) fn write_all(
     file: &File,
     at: u64,
@@ -122,8 +120,7 @@ fn to_u64(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
 }
 
-/// More bytes than this are not kept waiting: they are worth a call of their own.
+/// Coalescing gains nothing above this size.
 pub(super) const WAITING_BYTES_MAX: usize = 256 * 1024;
 
-/// How many writes are one call at most.
 const WRITES_MAX: usize = 32;

@@ -1,7 +1,7 @@
-//! Where things are that workers will sync: the core may rename or remove them meanwhile, and a sync must not miss them.
+//! Tracks the paths of queued fsyncs across renames and removals, so that no fsync misses its target.
 //!
-//! A place is a path and not an open file, because one sync may name thousands of folders. Whoever opens it holds its lock, and so
-//! does whoever renames or removes what is there.
+//! It holds paths instead of descriptors because one operation may name thousands of directories. Opening, renaming and removing a
+//! path all hold its lock.
 
 use std::{
     collections::BTreeMap,
@@ -15,17 +15,17 @@ use seedlog_core::storage::FilePath;
 
 use super::{descriptors::patiently, workers::locked};
 
-/// Where a folder or file is by now; `None` once it was removed.
+/// The current path of a file or directory; `None` once it is removed.
 #[derive(Debug)]
 pub(crate) struct Place(Mutex<Option<PathBuf>>);
 
 impl Place {
-    /// Makes a place that nobody renames.
+    /// For a path that is never renamed.
     pub(super) fn new(path: PathBuf) -> Arc<Self> {
         Arc::new(Self(Mutex::new(Some(path))))
     }
 
-    /// Makes durable what is there. What was removed has nothing left to lose.
+    /// Fsyncs the path, unless it has been removed.
     pub(super) fn sync(&self) -> io::Result<()> {
         let opened = patiently(|| {
             let path = locked(&self.0);
@@ -35,16 +35,15 @@ impl Place {
     }
 }
 
-/// The places that syncs may still be about to open.
 #[derive(Debug, Default)]
 pub(super) struct Places {
     by_path: BTreeMap<FilePath, Arc<Place>>,
-    /// With so many it is time to forget those that no sync holds.
+    /// At this size, unreferenced entries are pruned.
     many: usize,
 }
 
 impl Places {
-    /// Returns the place of a path, the same one for all syncs that name it.
+    /// All fsyncs of a path share one entry.
     pub(super) fn find(
         &mut self,
         path: &FilePath,
@@ -62,7 +61,7 @@ impl Places {
         Ok(place)
     }
 
-    /// Performs the removal of what is at a path.
+    /// Runs the removal `act`. Queued fsyncs then skip the path.
     pub(super) fn remove(
         &mut self,
         path: &FilePath,
@@ -71,7 +70,7 @@ impl Places {
         self.change(path, act, |_| None)
     }
 
-    /// Performs a rename; syncs that are under way find the things where they are then.
+    /// Runs the rename `act`, and redirects queued fsyncs.
     pub(super) fn rename(
         &mut self,
         (from, to): (&FilePath, &FilePath),
@@ -111,12 +110,11 @@ impl Places {
     }
 }
 
-/// Finds what a map knows of a path and of everything below it.
 pub(super) fn at_or_below<'m, T>(
     map: &'m BTreeMap<FilePath, T>,
     path: &FilePath,
 ) -> impl Iterator<Item = (&'m FilePath, &'m T)> {
-    // Ends with a slash, so that a neighbour whose name begins alike is not taken for something inside.
+    // The trailing slash excludes siblings with the same prefix.
     let folder = path.join("");
     let inside = map.range(folder.clone()..).take_while(move |(inner, _)| {
         inner.log_dir() == folder.log_dir() && inner.relative().starts_with(folder.relative())
@@ -133,7 +131,6 @@ pub(super) fn moved(old: &FilePath, from: &FilePath, to: &FilePath) -> FilePath 
     }
 }
 
-/// So few places are not worth a look.
 const FEW: usize = 64;
 
 #[cfg(test)]
@@ -165,8 +162,8 @@ mod tests {
             .unwrap();
         assert!(found.iter().all(|place| place.sync().is_ok()));
         let again = places.find(&new, locate).unwrap();
-        assert!(Arc::ptr_eq(&again, &found[0]), "one place for all syncs");
-        // Another folder takes the name, and goes in its turn.
+        assert!(Arc::ptr_eq(&again, &found[0]), "fsyncs of a path share one entry");
+        // Another directory reuses the name, and is removed too.
         fs::create_dir(locate(&old).unwrap()).unwrap();
         let other = places.find(&old, locate).unwrap();
         assert!(!Arc::ptr_eq(&other, &found[0]));

@@ -1,10 +1,9 @@
-//! What waits for a disk thread, and which of it is next.
+//! Queues and prioritises the jobs of the disk threads.
 
 use std::collections::VecDeque;
 
 use super::workers::Job;
 
-/// Who waits for a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Sync,
@@ -13,38 +12,34 @@ pub(super) enum Kind {
     Removal,
 }
 
-/// Jobs that wait, and the threads that they wait for.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     /// The fsyncs of a single file, such as the journal or the metadata log. They do not wait behind large sets.
     lone_syncs: VecDeque<Job>,
-    /// Taken next, but for one read and one removal beside them: producers wait for them.
+    /// Next in priority, since producers wait for them. One read and one removal may still run concurrently.
     syncs: VecDeque<Job>,
     /// How many of the first syncs were queued before the last write-back started.
     written_back: usize,
     /// Syncs wait meanwhile: they would write the same pages less efficiently.
     is_writing_back: bool,
-    /// Consumers that are behind and recoveries wait for them.
+    /// For lagging consumers and log recovery.
     reads: VecDeque<Job>,
-    /// Nobody waits for them, and they take longest; but only they free space.
+    /// The slowest and least urgent jobs, but the only ones that free space.
     removals: VecDeque<Job>,
-    /// How many threads are at work on others than syncs.
+    /// The number of threads that run reads or removals.
     on_others: usize,
-    /// Whether one of them removes something; one at a time is enough.
+    /// At most one removal runs at a time.
     is_removing: bool,
-    /// Threads that sleep.
     pub(super) idle: usize,
-    /// Threads that were started.
     pub(super) threads: usize,
-    /// So many are started at least, each by the one before it.
+    /// The minimum number of threads. Each starts the next.
     pub(super) wanted: usize,
-    /// The thread that asks does its share, too.
+    /// The submitting thread is running jobs too.
     pub(super) is_helped: bool,
     pub(super) closed: bool,
 }
 
 impl Queue {
-    /// Adds a job.
     pub(super) fn push(&mut self, job: Job) {
         let queue = match job.kind() {
             Kind::Sync if job.is_lone_sync() => &mut self.lone_syncs,
@@ -56,7 +51,7 @@ impl Queue {
         queue.push_back(job);
     }
 
-    /// Returns how many jobs wait for a thread of their own.
+    /// Returns the number of runnable jobs.
     pub(super) fn waiting(&self) -> usize {
         let syncs = if self.is_writing_back {
             0
@@ -66,7 +61,7 @@ impl Queue {
         self.lone_syncs.len() + syncs + self.reads.len() + usize::from(self.may_remove())
     }
 
-    /// Returns the next job for a thread of the pool, which tells its end by [`ended`](Self::ended).
+    /// Takes the next job for a pool thread, which must call [`ended`](Self::ended) afterwards.
     pub(super) fn take(&mut self) -> Option<Job> {
         if !self.is_starved() && !self.lone_syncs.is_empty() {
             return self.lone_syncs.pop_front();
@@ -82,7 +77,7 @@ impl Queue {
         if !self.has_thread_for_others() {
             return None;
         }
-        // Reads never end where consumers are far behind, and the disk fills meanwhile: one removal goes on beside them.
+        // Lagging consumers must not starve removals, or the disk would fill.
         let removes = self.may_remove() && (self.reads.is_empty() || self.on_others > 0);
         let other = if removes {
             self.is_removing = true;
@@ -94,7 +89,6 @@ impl Queue {
         Some(other)
     }
 
-    /// Notes that a thread of the pool has done a job.
     pub(super) fn ended(&mut self, kind: Kind) {
         match kind {
             Kind::Sync => {}
@@ -106,19 +100,19 @@ impl Queue {
         }
     }
 
-    /// Returns whether a thread that sleeps could do what is left by one that takes a sync.
+    /// Returns whether an idle thread could run a queued read or removal.
     pub(super) fn wants_another(&self) -> bool {
         let is_any = !self.reads.is_empty() || self.may_remove();
         self.idle > 0 && is_any && self.has_thread_for_others()
     }
 
-    /// Returns the next sync, also for a thread that is not of the pool.
+    /// Threads outside the pool may call this too.
     pub(super) fn take_sync(&mut self) -> Option<Job> {
         self.written_back = self.written_back.saturating_sub(1);
         self.syncs.pop_front()
     }
 
-    /// Returns the next job for a thread that stands in for the pool.
+    /// For the caller's thread, when the pool has none.
     pub(super) fn take_any(&mut self) -> Option<Job> {
         let queues = [
             &mut self.lone_syncs,
@@ -129,7 +123,7 @@ impl Queue {
         queues.into_iter().find_map(VecDeque::pop_front)
     }
 
-    /// Returns whether reads or removals wait while none of their kind goes on. Where the disk can do no more, syncs never end either.
+    /// Returns whether reads or removals are queued while none of their kind runs. On a saturated disk, fsyncs would starve them.
     fn is_starved(&self) -> bool {
         let reading = self.on_others - usize::from(self.is_removing);
         let is_due = self.may_remove() || (!self.reads.is_empty() && reading == 0);
@@ -148,7 +142,7 @@ impl Queue {
 /// Fewer fsyncs are faster without a write-back.
 const WRITE_BACK_SYNCS_MIN: usize = 32;
 
-/// So many threads do nothing but syncs, whatever else there is to do.
+/// The number of threads reserved for fsyncs.
 const SYNC_THREADS: usize = 2;
 
 #[cfg(test)]
@@ -199,7 +193,7 @@ mod tests {
         assert_eq!(taken(&mut queue), Some(Kind::Read));
         assert_eq!(taken(&mut queue), Some(Kind::Sync));
         assert_eq!(taken(&mut queue), Some(Kind::Read));
-        assert_eq!(taken(&mut queue), None, "two threads are kept for syncs");
+        assert_eq!(taken(&mut queue), None, "two threads are reserved for fsyncs");
         queue.push(sync());
         assert_eq!(taken(&mut queue), Some(Kind::Sync));
         queue.ended(Kind::Sync);

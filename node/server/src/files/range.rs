@@ -1,4 +1,4 @@
-//! Ranges of files on their way to sockets.
+//! Pins the file ranges of unsent responses, and detects their truncation.
 
 use std::{
     cell::{Cell, RefCell},
@@ -14,31 +14,28 @@ use seedlog_core::{
 
 use super::{Files, descriptors::OpenFile, fault::fault, workers::Job};
 
-/// A range of a file on its way to a socket. It keeps the file open and remembers whether the file was cut meanwhile.
+/// An unsent file range. It keeps the file open.
 #[derive(Debug)]
 pub(crate) struct OpenRange {
-    /// Which file, for the report when it cannot be read.
+    /// For reporting a read error.
     pub(crate) id: FileId,
-    /// The open file.
     pub(crate) source: Arc<OpenFile>,
     /// Position of the next byte to send.
     pub(crate) at: u64,
-    /// How many bytes are left.
     pub(crate) left: usize,
-    /// The file is cached up to here, as far as a worker saw when it read for this range.
+    /// A worker has read the range into the page cache up to this position.
     pub(crate) warm_up_to: u64,
     cuts: Rc<Cuts>,
     cuts_seen: u64,
 }
 
 impl OpenRange {
-    /// Returns whether the bytes left are still those that were promised.
+    /// Returns whether no truncation has reached the unsent bytes.
     pub(crate) fn is_intact(&self) -> bool {
         let left = u64::try_from(self.left).unwrap_or(u64::MAX);
         self.cuts.kept(self.cuts_seen, self.at.saturating_add(left))
     }
 
-    /// Passes over bytes that were sent.
     pub(crate) fn advance(&mut self, count: usize) {
         self.at = self
             .at
@@ -48,7 +45,7 @@ impl OpenRange {
 }
 
 impl Files {
-    /// Pins a range that a frame promised.
+    /// Pins a range that a response refers to.
     pub(crate) fn resolve(&mut self, range: &FileRange) -> Result<OpenRange, StorageFault> {
         let source = self
             .table
@@ -89,12 +86,11 @@ impl Files {
 #[derive(Debug, Default)]
 pub(crate) struct Cuts {
     count: Cell<u64>,
-    /// Number and length of each one that none after it went below; both rise.
+    /// The sequence number and length of each truncation that no later one went below. Both ascend.
     lowest: RefCell<Vec<(u64, u64)>>,
 }
 
 impl Cuts {
-    /// Notes a truncation to `len` bytes.
     pub(super) fn cut(&self, len: u64) {
         let number = self.count.get() + 1;
         self.count.set(number);
@@ -103,12 +99,11 @@ impl Cuts {
         lowest.push((number, len));
     }
 
-    /// Counts the truncations so far.
     fn count(&self) -> u64 {
         self.count.get()
     }
 
-    /// Returns whether bytes below `end` are still those of the time when `count` was read.
+    /// Returns whether the bytes below `end` have survived every truncation after the first `count`.
     fn kept(&self, count: u64, end: u64) -> bool {
         if self.count.get() == count {
             return true;

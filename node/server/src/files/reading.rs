@@ -1,4 +1,4 @@
-//! Reads for the core: at once where the page cache holds the bytes, by a worker where it does not.
+//! Reads files: on the event loop from the page cache, and otherwise on a worker.
 
 use std::{fs::File, io, time::Duration};
 
@@ -8,22 +8,22 @@ use seedlog_core::storage::{FileId, OpId, OpResult};
 use super::{Files, workers::Job};
 use crate::sys::fill_cached;
 
-/// What this thread has read in its turn.
+/// The event loop's read budget for the current turn.
 #[derive(Debug, Default)]
 pub(super) struct TurnReads {
-    /// Bytes since somebody last looked at the clock, and something for each read.
+    /// Bytes read since the last clock check, plus a fixed cost per read.
     unseen: usize,
-    /// The turn has taken long enough: workers do what else is to be read.
+    /// The budget is used up, so further reads go to workers.
     is_over: bool,
 }
 
 impl Files {
-    /// Begins a turn of the thread, in which it may read again.
+    /// Resets the read budget.
     pub(crate) fn begin_turn(&mut self) {
         self.reads = TurnReads::default();
     }
 
-    /// Returns whether so much was read since the last time that it is worth a look at the clock.
+    /// Returns whether enough has been read to check the clock again.
     pub(crate) const fn has_read_much(&mut self) -> bool {
         let is_much = self.reads.unseen >= UNSEEN_BYTES_MAX;
         if is_much {
@@ -32,14 +32,12 @@ impl Files {
         is_much
     }
 
-    /// Leaves what else is to be read in this turn to workers: a log that is recovered from the page cache would keep everybody
-    /// waiting to its end.
+    /// Sends this turn's further reads to workers. Recovering a cached log would otherwise block the event loop until it ends.
     pub(crate) const fn end_reads(&mut self) {
         self.reads.is_over = true;
     }
 
-    /// Returns how long a turn may go on with one piece of work after the other. While nobody is served it may take longer, because
-    /// what ends in one turn shares its syncs.
+    /// Returns the time budget of a turn. It is larger at startup, because the operations of one turn share their fsyncs.
     pub(crate) const fn turn_max(&self) -> Duration {
         if self.is_serving {
             TURN_MAX
@@ -48,7 +46,7 @@ impl Files {
         }
     }
 
-    /// Performs a read; `None` when a worker does.
+    /// Returns `None` if the read was submitted to a worker.
     pub(super) fn read(
         &mut self,
         id: OpId,
@@ -61,7 +59,7 @@ impl Files {
             Err(error) => return Some(Err(error)),
         };
         let mut len = usize::try_from(len).unwrap_or(usize::MAX);
-        // Few bytes are there, in nearly all cases; whoever finds less asks for the reason.
+        // A small read nearly always succeeds, so the file length is checked only if it does not.
         let is_small = len <= SMALL_READ_BYTES_MAX;
         let reads_here = !self.reads.is_over;
         if reads_here && is_small {
@@ -70,7 +68,7 @@ impl Files {
                 known => return known.transpose().map(|bytes| bytes.map(OpResult::Data)),
             }
         }
-        // No more than the file holds, whatever was asked for: the buffer is made before the bytes are seen.
+        // Clamp to the file length, because the buffer is allocated before the read.
         let held = match source.metadata() {
             Ok(metadata) => metadata.len().saturating_sub(at),
             Err(error) => return Some(Err(error)),
@@ -114,21 +112,21 @@ impl Files {
     }
 }
 
-/// Larger reads always go to a worker, even if the page cache holds them: copying this much takes a fifth of a millisecond, for
-/// which a thread may well be woken instead. What consumers ask for at a time, a mebibyte and a little more, does not need one.
+/// Larger reads go to a worker even if cached: copying this much takes 0.2 ms, which justifies a wake-up. A typical consumer fetch
+/// of just over 1 MiB stays inline.
 const INLINE_READ_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// The largest read that is tried without asking how long the file is, into memory of its own.
+/// The largest read that gets its own allocation and skips the file length check.
 const SMALL_READ_BYTES_MAX: usize = 16 * 1024;
 
-/// After so many bytes somebody looks at the clock: to copy and check them takes a few tenths of a millisecond.
+/// The bytes between clock checks. Copying and validating them takes a few tenths of a millisecond.
 const UNSEEN_BYTES_MAX: usize = 1024 * 1024;
 
-/// A read of a few bytes takes as long as copying so many.
+/// The fixed cost of a read, in bytes copied.
 const READ_COST_BYTES: usize = 4 * 1024;
 
-/// Others notice a longer turn.
+/// A longer turn noticeably delays other connections.
 const TURN_MAX: Duration = Duration::from_millis(4);
 
-/// Signals and other nodes can wait so long.
+/// At startup only signals and other nodes are delayed.
 const TURN_MAX_AT_START: Duration = Duration::from_millis(100);

@@ -1,7 +1,7 @@
-//! Room on the disk that records of partitions leave free.
+//! Reserves disk space that partition data may not use.
 //!
-//! To free space takes space: retention and the deletion of a topic go through checkpoints and the metadata log. So records are
-//! refused a little before the disk is full, as if it were, and the broker recovers by itself once something was deleted.
+//! Freeing space needs space: retention and topic deletion write checkpoints and metadata records. Appends therefore fail with
+//! ENOSPC shortly before the disk is full, and the broker recovers by itself once data is deleted.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +11,7 @@ use seedlog_core::{
     storage::{FilePath, LogDirId, WriteData},
 };
 
-/// How large a file system is, and how much of it this user may still fill.
+/// The size of a file system, and the space available to this user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Space {
     pub(crate) size: u64,
@@ -19,7 +19,7 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// Asks the file system of a folder; `None` when it cannot tell.
+    /// Returns `None` if the file system does not report its size.
     pub(crate) fn of(dir: &Path) -> Option<Self> {
         let found = rustix::fs::statvfs(dir).ok()?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
@@ -39,10 +39,10 @@ impl Space {
     }
 }
 
-/// Keeps records out of the reserve, at the cost of a subtraction for most of them.
+/// Keeps appends out of the reserve, usually without a system call.
 #[derive(Debug)]
 pub(super) struct Reserve {
-    /// So much may be written, to whichever log directory, before the file systems are asked again.
+    /// Bytes that may be written, to any log directory, before free space is checked again.
     left: u64,
     pub(super) look: fn(&Path) -> Option<Space>,
 }
@@ -57,7 +57,7 @@ impl Default for Reserve {
 }
 
 impl Reserve {
-    /// Returns whether `bytes` of records may be written to one of these log directories, which `own` names.
+    /// Returns whether `bytes` of records fit in the log directory that `own` returns.
     pub(super) fn admits(
         &mut self,
         bytes: usize,
@@ -69,7 +69,7 @@ impl Reserve {
             self.left = left;
             return true;
         }
-        // A file system that cannot tell refuses for itself.
+        // If the free space is unknown, rely on the file system's own ENOSPC.
         let rooms: Vec<u64> = dirs
             .iter()
             .map(|dir| (self.look)(dir).map_or(u64::MAX, Space::above_reserve))
@@ -98,7 +98,7 @@ impl Reserve {
         })
     }
 
-    /// Has the next write ask again: others fill disks, too.
+    /// Makes the next write check the free space, which other processes use too.
     pub(super) const fn ask_again(&mut self) {
         self.left = 0;
     }
@@ -113,13 +113,13 @@ fn is_marker(data: &WriteData) -> bool {
 
 const MARKER_BYTES_MAX: usize = 128;
 
-/// Some hundred checkpoints, and what the metadata log grows by while topics are deleted.
+/// Enough for a few hundred checkpoints and the metadata records of topic deletions.
 const RESERVE_MIN: u64 = 4 << 20;
 
-/// More is never needed for that; a hundredth of a large disk would be wasted.
+/// A hundredth of a large disk would be more than is ever needed.
 const RESERVE_MAX: u64 = 256 << 20;
 
-/// This part of the room above the reserve may be written without another look, as others write beside.
+/// Only a quarter of the space above the reserve is written between checks, because other processes write too.
 const UNSEEN_PART: u64 = 4;
 
 #[cfg(test)]

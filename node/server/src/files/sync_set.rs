@@ -1,4 +1,4 @@
-//! One sync of several files and folders, which threads do beside each other.
+//! Collects the results of the parallel fsyncs of one operation.
 
 use std::{
     io,
@@ -16,7 +16,7 @@ use super::{
     workers::{Done, locked},
 };
 
-/// The files and folders of one sync; ends when the last of them has.
+/// Completes when its last fsync does.
 #[derive(Debug)]
 pub(crate) struct SyncSet {
     end: End,
@@ -25,22 +25,20 @@ pub(crate) struct SyncSet {
     error: Mutex<Option<io::Error>>,
 }
 
-/// Who learns of the end of a set.
+/// The recipient of a set's result.
 #[derive(Debug)]
 enum End {
-    /// The core, by the completion of this operation.
     Completion(OpId),
-    /// A thread that waits for it.
     Waiter(Thread),
 }
 
 impl SyncSet {
-    /// Starts a set of `parts` files and folders that is an operation of the core.
+    /// Creates a set of `parts` fsyncs for an operation of the core.
     pub(super) fn new(id: OpId, parts: usize) -> Arc<Self> {
         Self::start(End::Completion(id), parts)
     }
 
-    /// Starts a set of `parts` files and folders whose end this thread waits for.
+    /// Creates a set of `parts` fsyncs that this thread will wait for.
     pub(super) fn awaited(parts: usize) -> Arc<Self> {
         Self::start(End::Waiter(thread::current()), parts)
     }
@@ -58,7 +56,6 @@ impl SyncSet {
         self.has_one_part
     }
 
-    /// Returns the operation of the core, unless a thread waits for the set instead.
     pub(super) const fn id(&self) -> Option<OpId> {
         match self.end {
             End::Completion(id) => Some(id),
@@ -66,7 +63,7 @@ impl SyncSet {
         }
     }
 
-    /// Notes the end of one part; the last one yields the completion of the whole, or wakes who waits for it.
+    /// Records the result of one fsync. The last one returns the completion or wakes the waiter.
     pub(super) fn end(&self, result: io::Result<()>) -> Option<Done> {
         if let Err(error) = result {
             locked(&self.error).get_or_insert(error);
@@ -93,7 +90,7 @@ impl SyncSet {
         }
     }
 
-    /// Waits for the end of an [awaited](Self::awaited) set.
+    /// Blocks until an [awaited](Self::awaited) set is complete.
     pub(super) fn wait(&self) -> io::Result<OpResult> {
         while self.open.load(Ordering::Acquire) > 0 {
             thread::park();

@@ -1,4 +1,4 @@
-//! Syncs: by workers beside each other, or by the thread itself where nobody has to wait for it.
+//! Runs fsyncs: in parallel on workers, or on the event loop if that delays no other client.
 
 use std::{collections::HashSet, fs::File, io, sync::Arc};
 
@@ -13,12 +13,10 @@ use super::{
 };
 use crate::{shard::READ_BYTES, sys};
 
-/// What a sync makes durable.
 #[derive(Debug, Default)]
 struct Targets {
-    /// Files that are open.
     files: Vec<Arc<OpenFile>>,
-    /// Folders, and files that are not open. Workers open them one at a time, wherever they are by then.
+    /// Directories and closed files. Workers open them one at a time, at their current paths.
     places: Vec<Arc<Place>>,
 }
 
@@ -27,7 +25,7 @@ impl Targets {
         self.files.len() + self.places.len()
     }
 
-    /// Makes the jobs of a set, the folders last: a file system with a journal has often made them durable with the files.
+    /// Directories come last: a journaling file system has often persisted them with the files.
     fn into_jobs(self, set: &Arc<SyncSet>) -> Vec<Job> {
         let files = self.files.into_iter();
         let files = files.map(|file| Job::SyncFile(Arc::clone(set), file));
@@ -57,8 +55,8 @@ impl Waiting {
 }
 
 impl Files {
-    /// Returns whether this thread will wait for a sync of what it has written in this turn, and more may still share it: there
-    /// is nobody else whom that keeps waiting, and a sync costs more than the write.
+    /// Returns whether the event loop will fsync the pending writes itself, and more writes can join them. That delays no other
+    /// client, and an fsync costs more than a write.
     pub(crate) fn gathers(&self) -> bool {
         let file = self.pending.file();
         self.is_alone
@@ -78,7 +76,7 @@ impl Files {
             && self.table.path(file).map(FilePath::relative) == Some(JOURNAL)
     }
 
-    /// Performs the write that waits for this thread; `false` when there is none.
+    /// Performs the queued direct write. Returns whether there was one.
     pub(super) fn write_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
         let Some((id, file, at, data)) = self.waiting.write.take() else {
             return false;
@@ -89,7 +87,7 @@ impl Files {
         true
     }
 
-    /// Performs the operations that wait for this thread; `false` when there are none.
+    /// Performs the queued blocking operations. Returns whether there were any.
     pub(crate) fn sync_waiting(&mut self, completed: &mut Vec<Completion>) -> bool {
         let has_written = self.write_waiting(completed);
         let result = match &self.waiting.syncs[..] {
@@ -128,7 +126,7 @@ impl Files {
         self.workers.perform_awaited(&set, jobs)
     }
 
-    /// Starts a sync; `None` unless it ends at once.
+    /// Returns `None` unless the fsync completes immediately.
     pub(super) fn sync(
         &mut self,
         id: OpId,
@@ -183,12 +181,11 @@ impl Files {
     }
 }
 
-/// The one file that is synced again and again, if there is one: with more of them in use, others' requests can go on during a
-/// sync.
+/// Detects a single file that is fsynced repeatedly. With more active files, other requests can proceed during an fsync.
 #[derive(Debug, Default)]
 pub(super) struct Usual {
     file: Option<FileId>,
-    /// How often it was synced since another was.
+    /// Consecutive fsyncs of the file.
     in_a_row: u32,
     /// Bytes written to other files since the last fsync.
     elsewhere: usize,
@@ -206,14 +203,14 @@ impl Usual {
         self.in_a_row > 0 && self.elsewhere <= ELSEWHERE_BYTES_MAX
     }
 
-    /// Notes the next sync, of `only` one file or of several; returns whether it is of the usual one.
+    /// Records an fsync; `only` is its target if it has just one. Returns whether it may run inline.
     fn note(&mut self, only: Option<FileId>) -> bool {
         let elsewhere = std::mem::take(&mut self.elsewhere);
         if only.is_some() && only == self.file {
             self.in_a_row = self.in_a_row.saturating_add(1);
             return elsewhere <= ELSEWHERE_BYTES_MAX;
         }
-        // What the log directory itself needs now and then does not mean that others have come.
+        // An occasional housekeeping fsync does not mean that other files are active.
         if self.in_a_row < IN_A_ROW_MIN {
             self.file = only;
         }
@@ -222,8 +219,8 @@ impl Usual {
     }
 }
 
-/// Has the system begin to write a small file: it does so with pages that are not to be kept. Where every file of a set has its
-/// blocks before the first sync commits the file system's journal, one commit does for all.
+/// Starts the write-back of a small file, which may evict it from the page cache. If all files of a set have their blocks before
+/// the first fsync, one commit of the file system's journal covers them all.
 fn begin_writing(file: &File) {
     if file
         .metadata()
@@ -233,13 +230,13 @@ fn begin_writing(file: &File) {
     }
 }
 
-/// Larger files had better stay in the page cache.
+/// Larger files should stay in the page cache.
 const SMALL_BYTES: u64 = 16 * 1024;
 
 /// With more bytes behind a journal commit, the event loop gains more by reading on than two wake-ups cost.
 const ELSEWHERE_BYTES_MAX: usize = 32 * 1024;
 
-/// After so many syncs of one file, a single sync of anything else is an exception.
+/// After this many consecutive fsyncs, one fsync of another file does not replace the hot file.
 const IN_A_ROW_MIN: u32 = 8;
 
 #[cfg(test)]
@@ -252,7 +249,7 @@ mod tests {
     #[test]
     fn file_that_is_synced_again_and_again_is_the_usual_one_through_single_exceptions() {
         let mut usual = Usual::default();
-        assert!(!usual.note(LOG), "once is not again");
+        assert!(!usual.note(LOG), "one fsync does not make a file hot");
         for _ in 0..3 {
             for _ in 0..IN_A_ROW_MIN {
                 assert!(usual.note(LOG));

@@ -1,4 +1,4 @@
-//! Which file an id names, and which of them are open in the operating system.
+//! Maps file ids to paths, and caches their descriptors.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -31,7 +31,7 @@ pub(crate) struct Table {
     by_path: BTreeMap<FilePath, Vec<FileId>>,
     /// Ids that may hold a descriptor, in the order in which they are considered for closing.
     ring: VecDeque<FileId>,
-    /// How many files are open, those among them that only somebody else still holds.
+    /// The number of open files, including those referenced only outside the table.
     open: Arc<AtomicUsize>,
     open_max: usize,
     /// Counts the calls of [`Self::close_unused`].
@@ -45,19 +45,17 @@ pub(super) struct Detached {
     open: Vec<Arc<OpenFile>>,
 }
 
-/// How a sync gets at a file.
+/// How an fsync reaches its file.
 #[derive(Debug)]
 pub(super) enum Access {
-    /// It is open.
     Open(Arc<OpenFile>),
-    /// Who syncs it opens it here.
+    /// The worker opens this path.
     At(FilePath),
 }
 
-/// What is known about a file.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// Where it is; `None` once removed, when only the open descriptor still reaches it.
+    /// `None` once the file is removed, and only its descriptor reaches it.
     path: Option<FilePath>,
     handle: Option<Arc<OpenFile>>,
     /// Used since it was last considered for closing.
@@ -66,16 +64,14 @@ pub(crate) struct Entry {
     unused_since: u32,
     /// Written since its last sync: its descriptor is the one that would report a failed write-back.
     pub(super) dirty: bool,
-    /// Was empty when it was opened, and nobody has changed it since.
+    /// Empty when opened, and unchanged since.
     pub(super) is_new: bool,
-    /// What workers read, and what waits for that.
     pub(super) order: Order,
-    /// What truncations did, shared with ranges that wait to be sent.
+    /// Shared with unsent ranges.
     pub(super) cuts: Rc<Cuts>,
 }
 
 impl Entry {
-    /// Notes that the file is written to.
     pub(crate) const fn written(&mut self) {
         self.dirty = true;
         self.is_new = false;
@@ -89,7 +85,7 @@ impl Entry {
         std::mem::take(&mut self.used)
     }
 
-    /// Returns whether the file is open for nobody but the table, and can be opened again.
+    /// Returns whether only the table references the file, and it can be reopened.
     fn is_idle(&self) -> bool {
         let is_alone = |handle: &Arc<OpenFile>| Arc::strong_count(handle) == 1;
         self.path.is_some() && self.handle.as_ref().is_some_and(is_alone)
@@ -97,7 +93,7 @@ impl Entry {
 }
 
 impl Table {
-    /// Makes an empty table over log directories that holds at most `open_max` descriptors, or more while all are needed.
+    /// `open_max` is exceeded only while all descriptors are in use.
     pub(crate) fn new(dirs: Vec<PathBuf>, open_max: usize) -> Self {
         Self {
             dirs,
@@ -110,7 +106,6 @@ impl Table {
         }
     }
 
-    /// Returns the log directories.
     pub(super) fn dirs(&self) -> &[PathBuf] {
         &self.dirs
     }
@@ -124,7 +119,6 @@ impl Table {
         self.entries.get(&id)?.path.as_ref()
     }
 
-    /// Finds the place of a path in the file system.
     pub(crate) fn locate(&self, path: &FilePath) -> io::Result<PathBuf> {
         let dir = self.dirs.get(usize::from(path.log_dir().0));
         let dir = dir.ok_or(io::ErrorKind::NotFound)?;
@@ -143,7 +137,7 @@ impl Table {
         }
         let ids = self.by_path.entry(path.clone()).or_default();
         for other in &*ids {
-            // Two ids of one file change it without knowing of each other.
+            // A write through one id is not tracked by the file's other ids.
             if let Some(entry) = self.entries.get_mut(other) {
                 entry.is_new = false;
             }
@@ -167,7 +161,6 @@ impl Table {
         Ok(metadata.len())
     }
 
-    /// Returns what is known about a file.
     pub(crate) fn entry(&mut self, id: FileId) -> Option<&mut Entry> {
         self.entries.get_mut(&id)
     }
@@ -188,8 +181,7 @@ impl Table {
         Ok(handle)
     }
 
-    /// Returns how a sync that begins now gets at a file. It opens none, and once too many are in use it holds none either: syncs may
-    /// name more files than can be open at once.
+    /// Opens no descriptor, and pins none once too many are in use: an fsync may name more files than can be open at once.
     pub(super) fn begin_sync(&mut self, id: FileId) -> io::Result<Access> {
         let may_hold = self.open.load(Ordering::Relaxed) <= self.open_max;
         let entry = self.entries.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
@@ -205,14 +197,14 @@ impl Table {
         }
     }
 
-    /// Forgets an id. Returns its file if that was removed: whoever lets go of it last frees its blocks.
+    /// Forgets an id. Returns its file if that was removed, because dropping the last reference frees its blocks.
     pub(crate) fn close(&mut self, id: FileId) -> Option<Arc<OpenFile>> {
         let entry = self.entries.remove(&id)?;
         let removed = entry.handle.filter(|_| entry.path.is_none());
         if let Some(path) = entry.path {
             self.unbind(&path, id);
         }
-        // Its place in the ring goes when the ring is next turned, or here when the ring is mostly such places.
+        // Stale ring entries are dropped by the next sweep, or here once they are the majority.
         if self.ring.len() > 64 && self.ring.len() > self.open.load(Ordering::Relaxed) * 2 {
             let entries = &self.entries;
             self.ring
@@ -232,7 +224,7 @@ impl Table {
     /// As [`Self::hold_large`], for a file of any size.
     pub(super) fn hold(&mut self, place: &Path) -> Option<Arc<OpenFile>> {
         self.make_room();
-        // Without it the removal takes longer, and that is all. Many at once must not take the descriptors of files in use.
+        // This only speeds up the removal, so it must not take descriptors from files in use.
         if self.open.load(Ordering::Relaxed) >= self.open_max {
             return None;
         }
@@ -240,7 +232,7 @@ impl Table {
         Some(OpenFile::new(file, &self.open))
     }
 
-    /// Prepares for the removal of a file or folder: files open below it stay readable by their ids, and only by them.
+    /// Prepares the removal of a file or directory. Its open files stay readable, but only by id.
     pub(super) fn detach(&mut self, path: &FilePath) -> io::Result<Detached> {
         let mut detached = Detached::default();
         for id in self.below(path) {
@@ -255,7 +247,6 @@ impl Table {
         Ok(detached)
     }
 
-    /// Notes that these files were removed.
     pub(super) fn removed(&mut self, detached: &Detached) {
         for id in &detached.ids {
             let path = self.entries.get_mut(id).and_then(|entry| entry.path.take());
@@ -265,7 +256,7 @@ impl Table {
         }
     }
 
-    /// Notes a rename: files open at or below `from` are found below `to` from now on.
+    /// Updates the paths at or below `from`.
     pub(crate) fn renamed(&mut self, from: &FilePath, to: &FilePath) {
         for id in self.below(from) {
             let Some(old) = self
@@ -311,8 +302,8 @@ impl Table {
         Ok(OpenFile::new(file, &self.open))
     }
 
-    /// Does what takes a descriptor, after making room for it. Where there is none all the same, everything idle is closed, and then
-    /// this thread waits a little: that is a smaller evil than a partition given up.
+    /// Runs an action that needs a descriptor. If none is available, closes all idle files and then blocks briefly, which is
+    /// better than taking a partition offline.
     pub(super) fn with_descriptor<T>(
         &mut self,
         mut act: impl FnMut() -> io::Result<T>,
@@ -323,7 +314,7 @@ impl Table {
             match act() {
                 Err(error) if is_shortage(&error) && tries < TRIES_MAX => {
                     if !self.close_idle() {
-                        // Files that answers to slow readers hold are let go of by this thread alone.
+                        // Waiting cannot help: only this thread releases the files that unsent responses hold.
                         if self.open.load(Ordering::Relaxed) > self.open_max {
                             return Err(error);
                         }
@@ -385,7 +376,7 @@ impl Table {
         }
     }
 
-    /// Closes every file that nobody uses at the moment; `false` if there was none.
+    /// Returns whether any file was closed.
     fn close_idle(&mut self) -> bool {
         let before = self.ring.len();
         let entries = &mut self.entries;
@@ -410,10 +401,10 @@ const UNUSED_SECONDS: u32 = 60;
 /// Files that one call of [`Table::close_unused`] visits.
 const SWEPT_MAX: usize = 512;
 
-/// To free the blocks of a smaller file takes less than a millisecond.
+/// Freeing the blocks of a smaller file takes less than a millisecond.
 const LARGE_BYTES: u64 = 1 << 20;
 
-/// So often a descriptor is looked for before an operation fails.
+/// Attempts to get a descriptor before an operation fails.
 const TRIES_MAX: u32 = 50;
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ impl Host for RealFiles {
                 Some(Done::Storage(completion, file)) => {
                     self.files.on_done(completion, file, &mut completed);
                 }
-                other => panic!("a worker answered with {other:?}"),
+                other => panic!("unexpected worker result: {other:?}"),
             }
         }
         completed
@@ -99,7 +99,6 @@ fn a_single_descriptor_suffices_for_the_contract() {
     }
 }
 
-/// Runs one operation to its end.
 fn run(
     host: &mut RealFiles,
     queue: &mut StorageQueue,
@@ -110,7 +109,7 @@ fn run(
     host.run(ops).remove(0).result
 }
 
-/// Makes files that say their numbers.
+/// Creates files that contain their own numbers.
 fn make_files(host: &mut RealFiles, queue: &mut StorageQueue, numbers: Range<u32>) -> Vec<FileId> {
     let make = |number: u32| {
         let file = queue.new_file();
@@ -124,7 +123,7 @@ fn make_files(host: &mut RealFiles, queue: &mut StorageQueue, numbers: Range<u32
     numbers.map(make).collect()
 }
 
-/// Counts the files below a folder that this process holds open; the lock file is one of them.
+/// Counts this process's open files below a directory, including the lock file.
 fn count_open(dir: &Path) -> usize {
     let place = fs::canonicalize(dir).unwrap();
     let open = fs::read_dir("/proc/self/fd").unwrap().filter(|entry| {
@@ -287,7 +286,7 @@ fn appends_overtake_a_read_that_a_worker_does_and_changes_of_its_bytes_do_not() 
     let change = submit(&mut host, &mut completed, write(0));
     assert!(completed.is_empty());
     let Some(Done::Storage(done, of)) = host.done.blocking_recv() else {
-        panic!("a worker answered something else");
+        panic!("unexpected worker result");
     };
     assert_eq!(
         done.result,
@@ -404,7 +403,7 @@ fn a_range_remembers_cuts_below_its_end() {
     run(&mut host, &mut queue, FileOp::Write { file, at: 50, data }).unwrap();
     let grown = host.files.resolve(&range(50, 40)).unwrap();
     run(&mut host, &mut queue, FileOp::Truncate { file, len: 90 }).unwrap();
-    assert!(grown.is_intact(), "the lower cut was before it");
+    assert!(grown.is_intact(), "the lower truncation preceded it");
     assert!(low.is_intact() && !high.is_intact());
 }
 
@@ -491,7 +490,7 @@ fn writes_are_gathered_only_where_one_file_is_synced_for_one_connection() {
         assert!(!host.files.gathers());
         host.files.be_alone(true);
         host.files.write_early();
-        assert!(completed.is_empty(), "an end was told early");
+        assert!(completed.is_empty(), "a write completed early");
     }
     assert_eq!(count, 13, "another buffer of them would be too many");
     host.files.write_pending(&mut completed);

@@ -1,4 +1,4 @@
-//! Threads for what blocks: syncs, reads that miss the page cache, removal of whole folders.
+//! The thread pool for blocking disk work: fsyncs, uncached reads and directory removals.
 
 use std::{
     fs::{self, File},
@@ -30,16 +30,13 @@ use super::{
 };
 use crate::sys;
 
-/// Work for a thread that may block.
 #[derive(Debug)]
 pub(crate) enum Job {
-    /// Make one file of a set durable.
     SyncFile(Arc<SyncSet>, Arc<OpenFile>),
-    /// Make the entries of one folder of a set durable, or a file that is not open.
+    /// Fsync a directory or a closed file.
     SyncPlace(Arc<SyncSet>, Arc<Place>),
-    /// Write the dirty pages of the log directories in one pass, ahead of so many queued fsyncs.
+    /// Write the dirty pages of the log directories in one pass, ahead of this many queued fsyncs.
     WriteBack(usize),
-    /// Read for the core.
     Read {
         id: OpId,
         file: FileId,
@@ -54,9 +51,8 @@ pub(crate) enum Job {
         at: u64,
         len: usize,
     },
-    /// Remove a folder with all it holds.
     RemoveDir { id: OpId, path: PathBuf },
-    /// Close a file whose name is gone: that frees its blocks, which takes long for a large one.
+    /// Close an unlinked file. That frees its blocks, which is slow for a large one.
     LetGo(Arc<OpenFile>),
 }
 
@@ -75,10 +71,10 @@ impl Job {
     }
 }
 
-/// The end of some work.
+/// The result of a job.
 #[derive(Debug)]
 pub(crate) enum Done {
-    /// An operation of the core; the file whose later operations may go on, if any.
+    /// An operation of the core, and the file whose waiting operations it unblocks.
     Storage(Completion, Option<FileId>),
     /// The creator thread has finished an entry.
     Created,
@@ -106,7 +102,6 @@ struct Shared {
 }
 
 impl Workers {
-    /// Makes a pool without threads whose results go to `done`.
     pub(crate) fn new(log_dirs: Vec<PathBuf>, done: UnboundedSender<Done>) -> Self {
         Self {
             shared: Arc::new(Shared {
@@ -145,7 +140,6 @@ impl Workers {
         (oldest != u64::MAX).then_some(oldest)
     }
 
-    /// Hands over jobs.
     pub(crate) fn submit(&self, jobs: impl IntoIterator<Item = Job>) {
         let (waiting, idle, threads) = {
             let mut queue = locked(&self.shared.queue);
@@ -156,18 +150,17 @@ impl Workers {
             self.shared.wake.notify_one();
         }
         if threads == 0 && !self.shared.start_thread() {
-            // Without any thread the work is done by the caller, because a job must end.
+            // Without any thread, the caller runs the jobs.
             self.shared.drain(Queue::take_any);
         }
     }
 
-    /// Starts the first few threads, so that they are there when the first jobs come.
     pub(crate) fn start_few(&self) {
         locked(&self.shared.queue).wanted = THREADS_FEW;
         self.shared.start_thread();
     }
 
-    /// Performs the jobs of an [awaited](SyncSet::awaited) set, with this thread among the others, and waits for their end.
+    /// Runs the jobs of an [awaited](SyncSet::awaited) set on the pool and this thread, and waits for them.
     pub(crate) fn perform_awaited(&self, set: &SyncSet, jobs: Vec<Job>) -> io::Result<OpResult> {
         let mut jobs = jobs.into_iter();
         let own = jobs.next();
@@ -195,7 +188,6 @@ impl Drop for Workers {
 }
 
 impl Shared {
-    /// Starts a thread.
     fn start_thread(self: &Arc<Self>) -> bool {
         let shared = Arc::clone(self);
         locked(&self.queue).threads += 1;
@@ -236,8 +228,8 @@ impl Shared {
                 if kind == Kind::WriteBack {
                     self.wake.notify_all();
                 }
-                // To start a thread takes longer than many a sync that it would spare the others: one more at a time, where it
-                // is missed after a whole job has passed, and by a thread that nobody waits for.
+                // Starting a thread costs more than many an fsync. Add one at a time, only if a backlog remains after a whole job,
+                // and not while the event loop waits.
                 let is_missed = queue.waiting() > queue.threads && queue.threads < THREADS_MAX;
                 if is_missed && !queue.is_helped {
                     drop(queue);
@@ -257,7 +249,6 @@ impl Shared {
         }
     }
 
-    /// Performs the jobs that `next` gives, until there is none.
     fn drain(&self, next: impl Fn(&mut Queue) -> Option<Job>) {
         loop {
             let Some(job) = next(&mut locked(&self.queue)) else {
@@ -328,7 +319,7 @@ impl Shared {
             }
         };
         if let Some(done) = done {
-            // The receiver is gone only when the shard is; nobody waits then.
+            // Fails only if the shard was dropped.
             let _ = self.done.send(done);
         }
     }
@@ -367,12 +358,12 @@ fn remove_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Locks; what a thread that panicked has left is as good as ever.
+/// Locks a mutex, ignoring poisoning.
 pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// With more dirty data per fsync, a pass over the file system saves little, or mostly writes what nobody waits for.
+/// With more dirty data per fsync, a pass over the file system saves little, or mostly writes unrelated data.
 const DIRTY_BYTES_PER_FSYNC: usize = 256 * 1024;
 
 /// Bounds how long a pass delays every fsync, those of the metadata log included.
@@ -381,8 +372,7 @@ const DIRTY_BYTES_MAX: usize = 128 << 20;
 /// Syncs of several files overlap in the device; more threads than this gain nothing on any disk that was measured.
 const THREADS_MAX: usize = 8;
 
-/// So many threads are started before there is work for them.
 const THREADS_FEW: usize = 6;
 
-/// The deepest call is the removal of nested folders, two levels deep in Kafka's layout.
+/// The deepest call is a recursive directory removal, two levels in Kafka's layout.
 const STACK_BYTES: usize = 128 * 1024;

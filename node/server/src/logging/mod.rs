@@ -1,4 +1,4 @@
-//! Structured logs on standard error, and the machine's events among them.
+//! Writes the broker's events as structured log lines to standard error.
 
 mod escape;
 mod maintenance;

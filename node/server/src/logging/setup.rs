@@ -11,8 +11,7 @@ use tracing_subscriber::{
     },
 };
 
-/// Makes a panic end the process: a task that is gone while the others go on is a broker that is up and does not serve, and nobody
-/// would start it again.
+/// Makes a panic abort the process. A broker with a dead task would stay up without serving, and would never be restarted.
 pub fn end_on_panic() {
     let say = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -21,8 +20,8 @@ pub fn end_on_panic() {
     }));
 }
 
-/// Starts logging as the environment asks: `SEEDLOG_LOG` chooses levels (`info`, `debug`, `seedlog::shard=trace`),
-/// `SEEDLOG_LOG_FORMAT=json` a form for machines.
+/// Starts logging. `SEEDLOG_LOG` sets the levels (`info`, `debug`, `seedlog::shard=trace`), and `SEEDLOG_LOG_FORMAT=json` selects
+/// JSON.
 pub fn start() {
     start_with(SystemTime);
 }
@@ -37,7 +36,7 @@ fn start_with(clock: impl FormatTime + Send + Sync + 'static) {
         .with_env_var("SEEDLOG_LOG")
         .with_default_directive(LevelFilter::INFO.into())
         .from_env_lossy();
-    // A line that cannot be written, on a full disk for example, is lost; to complain of that would panic.
+    // Drop a line that cannot be written, as on a full disk: reporting the error would panic.
     let logs = tracing_subscriber::fmt()
         .with_timer(clock)
         .with_env_filter(filter)

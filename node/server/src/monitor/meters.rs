@@ -72,7 +72,7 @@ struct Pending {
 pub(crate) struct Recorder {
     meters: Arc<Meters>,
     pending: BTreeMap<ConnectionId, VecDeque<Pending>>,
-    /// Of the current and the previous window.
+    /// The longest turns of the current and the previous window.
     longest_turns: [Duration; 2],
     window_end: Instant,
 }

@@ -1,4 +1,4 @@
-//! Keeps a listener's copy of its issuer's keys current. While the issuer is down, the last keys stay in force.
+//! Refreshes a listener's cache of its issuer's keys. While the issuer is down, the last keys stay in force.
 
 use std::{io, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::config::read_text;
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const NO_KEY: &str = "no RSA, EC or Ed25519 key for signatures";
 const FILE_REFRESH: Duration = Duration::from_secs(1);
-/// Bounds the requests that strangers can cause with unknown keys.
+/// Limits the fetches that unauthenticated peers can trigger with unknown key ids.
 const FETCH_PAUSE: Duration = Duration::from_millis(500);
 const WAIT_MIN_MS: u64 = 10;
 

@@ -1,4 +1,4 @@
-//! Records what a broker is given, so that `seedlog replay` can run it again. [`seedlog_core::recording`] has the format.
+//! Records a broker's inputs for `seedlog replay`. [`seedlog_core::recording`] has the format.
 
 mod files;
 #[doc(hidden)]
@@ -28,7 +28,7 @@ pub struct RecordedBroker {
     broker: Broker,
     recorder: Option<Recorder>,
     digest: Digest,
-    /// Those that the digest covers and the driver has not taken.
+    /// Outputs that the digest covers and the driver has not taken.
     outputs: VecDeque<Output>,
 }
 

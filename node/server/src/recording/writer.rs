@@ -21,7 +21,7 @@ use super::{
 };
 use crate::logging::escaped;
 
-/// What `kill -9` can lose.
+/// `kill -9` can lose this much of a recording.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(400);
 /// The writer takes this much at once without waiting for the interval.
 const CHUNK_BYTES: usize = 512 << 10;

@@ -1,4 +1,4 @@
-//! New connections.
+//! Accepts connections and enforces the connection limits.
 
 use std::{cell::RefCell, future::poll_fn, io, net::SocketAddr, rc::Rc, time::Duration};
 
@@ -22,7 +22,6 @@ pub(super) struct Accepted {
     listeners: ListenerLimits,
 }
 
-/// Accepts connections of one listener for ever.
 pub(super) async fn accept<M: Machine + 'static>(
     shard: Rc<RefCell<Shard<M>>>,
     listener: TcpListener,
@@ -37,13 +36,13 @@ pub(super) async fn accept<M: Machine + 'static>(
                 let address = listener.local_addr().ok().map(tracing::field::display);
                 tracing::warn!(address, "new connections wait: reached {limit}");
             }
-            // The system's queue holds them meanwhile, as in Kafka.
+            // New connections wait in the listen backlog, as in Kafka.
             tokio::time::sleep(WAIT).await;
             continue;
         }
         match listener.accept().await {
             Ok((stream, peer)) => {
-                // A socket for both families shows old addresses in the new form; one peer is one peer.
+                // A dual-stack socket reports IPv4-mapped addresses; limits need one form per peer.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 admit(&shard, stream, peer, number);
             }
@@ -66,7 +65,7 @@ fn admit<M: Machine + 'static>(
         shard.borrow_mut().refuse(peer);
         return;
     }
-    // Answers are whole when they are written; waiting for more would only delay them.
+    // Responses are written whole, so Nagle's algorithm would only delay them.
     if let Err(error) = stream
         .set_nodelay(true)
         .and_then(|()| Ok(set_socket_keepalive(&stream, true)?))
@@ -151,7 +150,7 @@ impl<M: Machine> Shard<M> {
             .reached(broker, (listener, is_of_nodes), self.clock.instant())
     }
 
-    /// Some descriptors are for other nodes alone.
+    /// Some descriptors are reserved for inter-node connections.
     pub(super) fn room_for_clients(&self) -> usize {
         match self.limits.listeners_of_nodes.is_empty() {
             true => self.connections_room,
@@ -229,7 +228,7 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// Tells a connection that failed before it was accepted from a shortage on this side.
+/// Returns whether the peer's connection failed, as opposed to a local resource shortage.
 fn is_of_peer(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -240,10 +239,10 @@ fn is_of_peer(error: &io::Error) -> bool {
     )
 }
 
-/// A few links with each of a dozen nodes.
+/// A few connections with each of a dozen nodes.
 const PLACES_FOR_NODES: usize = 64;
 
-/// How long to wait when no connection can be taken.
+/// The back-off while no connection can be accepted.
 const WAIT: Duration = Duration::from_millis(50);
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,17 +1,15 @@
-//! Read buffers, lent to connections only while they have bytes that are not yet a whole frame.
+//! Pools read buffers. A connection holds one only while it has a partial frame.
 //!
-//! One buffer of 64 KiB serves all connections that send small frames: it stays in the processor's cache, which was measured to
-//! matter more than fewer system calls by larger reads. A frame that does not fit gets a buffer of its own size.
+//! One 64 KiB buffer serves all connections with small frames. It stays in the CPU cache, which measured better than fewer, larger
+//! reads. A larger frame gets a buffer of its own size.
 
 use bytes::BytesMut;
 
 use super::mapped::{MappedFrame, Mappings};
 
-/// Size of an ordinary read buffer.
 pub(crate) const READ_BYTES: usize = 64 * 1024;
 
-/// Buffers that no connection holds at the moment. A frame handed to the machine may still share the memory of one; such a
-/// buffer is passed over until the frame is dropped.
+/// Free buffers. One that still shares memory with a live frame is skipped until the frame is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Buffers {
     ordinary: Vec<BytesMut>,
@@ -42,7 +40,7 @@ impl Buffers {
         self.mappings.start(total, head)
     }
 
-    /// Takes a buffer back, whatever it holds is dropped.
+    /// Returns a buffer to the pool, discarding its content.
     pub(crate) fn give(&mut self, mut buffer: BytesMut, bytes: usize) {
         buffer.clear();
         if bytes <= READ_BYTES {
@@ -52,7 +50,7 @@ impl Buffers {
         }
     }
 
-    /// Drops large buffers, when nobody has used one for a while.
+    /// Frees the large buffers. Called periodically.
     pub(crate) fn shrink(&mut self) {
         self.large.clear();
         self.mappings.clear();
@@ -61,7 +59,7 @@ impl Buffers {
 
 fn keep(spare: &mut Vec<BytesMut>, buffer: BytesMut, max: usize) {
     if spare.len() == max {
-        // The oldest is the one whose frames are held longest, by a machine that keeps them in memory.
+        // Evict the oldest: the machine has held its frames longest.
         spare.remove(0);
     }
     spare.push(buffer);
@@ -73,7 +71,7 @@ const ORDINARY_KEPT_MAX: usize = 4;
 /// Large buffers kept for the next large frame. A producer has five requests in flight, which the machine holds until their commit.
 const LARGE_KEPT_MAX: usize = 6;
 
-/// A larger buffer is given back to the system at once.
+/// A larger buffer is not pooled.
 const LARGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Ends connections, and frees what they hold.
+//! Closes connections and frees their resources.
 
 use seedlog_core::{
     broker::Input,
@@ -10,7 +10,7 @@ use super::Shard;
 use crate::machine::Machine;
 
 impl<M: Machine> Shard<M> {
-    /// Gives a connection up because bytes promised to it cannot be had: it would wait for them for ever.
+    /// Closes a connection whose response cannot be read from disk; the peer would otherwise wait forever.
     pub(super) fn on_unreadable(&mut self, id: ConnectionId, file: FileId, fault: StorageFault) {
         tracing::warn!(%fault, connection = id.0, "closed connection: cannot read the records of a Fetch response");
         if self.remove(id) {
@@ -21,7 +21,7 @@ impl<M: Machine> Shard<M> {
         self.machine.handle(self.now, input);
     }
 
-    /// Notes that the peer is gone, or is not worth talking to.
+    /// Closes a connection whose peer has disconnected or misbehaved.
     pub(super) fn drop_connection(&mut self, id: ConnectionId) {
         // Requests with acks=0 outlive their connection.
         let (connection, frames) = (id, self.validation.remove(id));
@@ -55,7 +55,7 @@ impl<M: Machine> Shard<M> {
         if connection.memory > 0 {
             self.wake_short_of_memory();
         }
-        // Its task sees that it is gone, and closes the socket by dropping the half that reads.
+        // The task then exits, and closes the socket by dropping the read half.
         connection.wake();
         !connection.closing
     }

@@ -1,4 +1,4 @@
-//! One connection: its turn, and what its socket holds back.
+//! Reads and writes one connection, with fairness and backpressure.
 
 use std::{
     future::Future,
@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{machine::Machine, tls::Tls};
 
-/// What the shard knows about a connection. The half of the socket that reads belongs to the connection's task.
+/// The shard's state of a connection. Its task owns the socket's read half.
 pub(super) struct Connection {
     pub(super) write: OwnedWriteHalf,
     peer: SocketAddr,
@@ -42,20 +42,20 @@ pub(super) struct Connection {
     pub(super) outbound: Outbound,
     /// The machine's budget for it is used up.
     pub(super) paused: bool,
-    /// The machine closed it; what was promised before is still sent.
+    /// The machine closed it; queued responses are still sent.
     pub(super) closing: bool,
-    /// The machine has answered something: whoever it is speaks the protocol.
+    /// The machine has sent a response, so the peer speaks the Kafka protocol.
     answered: bool,
-    /// It is in the list of those that got something to send.
+    /// It is in the shard's list of connections to flush.
     dirty: bool,
-    /// Its task has to come back although nothing will wake it: there is more to do, and others had to have their turn.
+    /// Its task yielded with work left, and must reschedule itself.
     pub(super) again: bool,
     /// It waits for memory for a large frame.
     pub(super) short_of_memory: bool,
-    /// Its part of the memory for requests.
+    /// Its share of the request memory.
     pub(super) memory: usize,
     waker: Option<Waker>,
-    /// When its socket last moved a byte.
+    /// The time of the last read or write.
     pub(super) active: Instant,
     pub(super) origin: Origin,
 }
@@ -68,12 +68,11 @@ pub(super) enum Origin {
     Dialled(usize),
 }
 
-/// What a connection's task does after its turn.
+/// The next action of a connection's task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Come back when others have had their turn.
+    /// Yield, then continue.
     Again,
-    /// Sleep until something happens.
     Wait,
 }
 
@@ -99,7 +98,7 @@ impl Connection {
         }
     }
 
-    /// Makes a connection that the machine dialled, to a peer that it trusts as far as it knows the address.
+    /// Creates an outbound connection. The peer is trusted because the machine chose its address.
     pub(super) fn dialled(
         write: OwnedWriteHalf,
         peer: SocketAddr,
@@ -121,14 +120,13 @@ impl Connection {
         self.peer
     }
 
-    /// Has the task look at the connection again.
     pub(super) fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
             waker.wake();
         }
     }
 
-    /// Returns whether frames may be taken: nobody who does not read answers gets to ask more.
+    /// Returns whether to read more requests. A peer that does not read its responses is muted.
     fn may_read(&self) -> bool {
         !self.paused && !self.closing && self.outbound.bytes() < UNSENT_BYTES_MAX
     }
@@ -148,14 +146,14 @@ impl Connection {
         self.write.as_ref()
     }
 
-    /// Returns whether only the socket's lack of room holds back what is to be sent.
+    /// Returns whether sending is blocked only by a full socket buffer.
     fn waits_for_socket(&self) -> bool {
         !self.outbound.is_empty() && !self.outbound.is_warming()
     }
 }
 
 impl<M: Machine> Shard<M> {
-    /// Runs the turn of a connection's task; ready when the connection is no more.
+    /// Runs one turn of a connection's task. Returns `Ready` once it is closed.
     pub(super) fn poll_connection(
         &mut self,
         id: ConnectionId,
@@ -174,7 +172,7 @@ impl<M: Machine> Shard<M> {
         }
         let mut again = std::mem::take(&mut connection.again);
         if connection.waits_for_socket() {
-            // Room that appeared since the flush is news as well: the next turn uses it, or learns that the peer is gone.
+            // The socket may have become writable since the flush. The next turn writes, or detects the disconnect.
             again |= connection.socket().poll_write_ready(context).is_ready();
         }
         again |= step == Step::Again && connection.may_read();
@@ -184,7 +182,7 @@ impl<M: Machine> Shard<M> {
         Poll::Pending
     }
 
-    /// Sends what waits, then reads and feeds frames up to one share.
+    /// Flushes responses, then reads and feeds frames up to the turn's budget.
     fn step(
         &mut self,
         id: ConnectionId,
@@ -242,8 +240,8 @@ impl<M: Machine> Shard<M> {
                 }
                 Next::More { total } => total,
             };
-            // The last read filled its buffer, so there is more; but answers should not wait for it, nor should others. Where
-            // all that has arrived will share a sync, answers come sooner with it.
+            // More input is waiting, but must not delay responses or other connections. Read on only if it will share this turn's
+            // fsync.
             let is_enough = frames > 0 && !self.files.gathers();
             if received > 0 && (is_enough || received >= SHARE_BYTES) {
                 return Step::Again;
@@ -268,7 +266,6 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Reads once.
     fn receive(
         &mut self,
         id: ConnectionId,
@@ -281,7 +278,7 @@ impl<M: Machine> Shard<M> {
         };
         // An unauthenticated peer never keeps a whole read buffer.
         let is_unauthenticated = connection.unauthenticated_since.is_some();
-        // Asked first, so that a connection with nothing to read needs no buffer.
+        // Check readiness first, so that an idle connection needs no buffer.
         let has_input = connection.tls.as_deref().is_some_and(Tls::has_input);
         if !has_input && read.as_ref().poll_read_ready(context).is_pending() {
             let scarce = self.memory.is_scarce(&self.limits);
@@ -319,10 +316,10 @@ impl<M: Machine> Shard<M> {
         self.account(id);
         match polled {
             Poll::Pending => Poll::Pending,
-            // The end is read again when the last frame has been fed.
+            // EOF is read again after the last frame has been fed.
             Poll::Ready(Ok(0)) if self.validation.has_frames(id) => Poll::Pending,
             Poll::Ready(Ok(0)) => {
-                // Who sends a request and ends its side at once still gets the answer that is ready.
+                // A peer that half-closes after its request still gets a response that is ready.
                 self.flush(id);
                 self.drop_connection(id);
                 Poll::Pending
@@ -348,7 +345,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Queues a frame; it leaves at the end of the turn.
+    /// Queues a frame, to be sent at the end of the turn.
     pub(super) fn on_send(&mut self, id: ConnectionId, frame: Frame) {
         if let Some(recorder) = &mut self.monitor.recorder {
             recorder.on_send(self.clock.instant(), id, &frame);
@@ -363,7 +360,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Closes a connection once everything promised to it is sent.
+    /// Closes a connection once its queued frames are sent.
     pub(super) fn on_close(&mut self, id: ConnectionId) {
         if id.is_dialled() && self.stop_dialling(id) {
             return;
@@ -383,7 +380,6 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Sends what this turn produced.
     pub(super) fn flush_dirty(&mut self) {
         while let Some(id) = self.dirty.pop() {
             if let Some(connection) = self.connections.get_mut(&id) {
@@ -416,7 +412,7 @@ impl<M: Machine> Shard<M> {
         match flushed {
             Flushed::All if is_closing => self.remove_connection(id),
             Flushed::All => self.feed(Input::Sent { connection: id }),
-            // The task has to ask for the socket's readiness itself.
+            // The task must poll for write readiness itself.
             Flushed::Blocked => self.wake(id),
             Flushed::Share => {
                 if let Some(connection) = self.connections.get_mut(&id) {
@@ -437,20 +433,19 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// How far a read came.
 #[derive(Clone, Copy, Debug)]
 enum Received {
-    /// Everything that the socket had.
+    /// The socket is drained.
     All,
-    /// As much as there was room for.
+    /// The buffer is full.
     Some(usize),
 }
 
-/// With so much unsent, no more is read.
+/// Reading stops at this many unsent bytes.
 const UNSENT_BYTES_MAX: usize = 64 * 1024;
 
-/// So many frames are fed in one turn.
+/// The most frames fed per turn.
 const FRAMES_MAX: usize = 64;
 
-/// So much of one large frame is read in one turn.
+/// The most bytes of a large frame read per turn.
 const SHARE_BYTES: usize = 1024 * 1024;

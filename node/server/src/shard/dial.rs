@@ -1,4 +1,4 @@
-//! Connections to other nodes, made because the machine asked for them.
+//! Opens outbound connections to other nodes.
 
 use std::{
     cell::RefCell,
@@ -22,7 +22,6 @@ use crate::{
     tls::{Connector, Tls},
 };
 
-/// A connection that the machine wants.
 #[derive(Debug)]
 struct Order {
     id: ConnectionId,
@@ -32,7 +31,7 @@ struct Order {
     tls: Option<Connector>,
 }
 
-/// Connections that are not there yet.
+/// Connection attempts in progress.
 #[derive(Debug, Default)]
 pub(super) struct Dials {
     orders: VecDeque<Order>,
@@ -40,9 +39,7 @@ pub(super) struct Dials {
     waker: Option<Waker>,
 }
 
-/// Makes the connections that the machine asks for, each in a task of its own that goes on to serve it.
-///
-/// How long one may take is the machine's to say: it closes what takes too long.
+/// Spawns a task per requested connection, which connects and then serves it. The machine enforces the connect timeout.
 pub(super) async fn dial<M: Machine + 'static>(shard: Rc<RefCell<Shard<M>>>) {
     loop {
         let order = poll_fn(|context| shard.borrow_mut().dials.poll_order(context)).await;
@@ -112,7 +109,6 @@ impl Dials {
 }
 
 impl<M: Machine> Shard<M> {
-    /// Takes a wish for a connection.
     pub(super) fn on_dial(
         &mut self,
         id: ConnectionId,
@@ -135,7 +131,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Gives up a connection that is not there yet; `false` if it is none of those.
+    /// Cancels a connection attempt. Returns whether there was one.
     pub(super) fn stop_dialling(&mut self, id: ConnectionId) -> bool {
         if let Some(task) = self.dials.under_way.remove(&id) {
             task.abort();

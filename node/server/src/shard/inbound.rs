@@ -1,4 +1,4 @@
-//! From a stream of bytes to frames.
+//! Splits a connection's byte stream into frames.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use seedlog_core::protocol::{
@@ -10,13 +10,13 @@ use super::{
     mapped::MappedFrame,
 };
 
-/// What a connection has sent and was not yet handed on.
+/// Received bytes that have not been fed to the machine.
 #[derive(Debug, Default)]
 pub(super) struct Inbound {
     buffer: BytesMut,
     /// Replaces `buffer` for one large frame.
     mapped: Option<MappedFrame>,
-    /// How many bytes the buffer was taken for; 0 when it is an exact copy of a few bytes, or nothing.
+    /// The size requested from the pool; 0 if the buffer is not from the pool.
     lent: usize,
     /// Whether the last frame needed a buffer of its own.
     was_large: bool,
@@ -24,29 +24,25 @@ pub(super) struct Inbound {
     progress: (usize, u8),
 }
 
-/// What a connection may send.
+/// The frames that a peer may send.
 #[derive(Debug)]
 pub(super) enum Expected<'a> {
-    /// Requests, of which those that carry records may be large.
+    /// Only requests that carry records may be large.
     Requests(&'a FrameLimits, FrameStage),
-    /// Answers to what this side asked.
     Answers {
-        /// The largest.
         bytes_max: usize,
     },
 }
 
-/// What the first bytes of a buffer are.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// A whole frame, without its length.
     Frame(Bytes),
-    /// Less than a frame; so many bytes in all will be one, its length included, as far as is known.
+    /// A partial frame.
     More {
-        /// Bytes of the whole, at least four.
+        /// The frame's size with its length prefix; 4 until that is known.
         total: usize,
     },
-    /// Not a frame.
     Invalid(FrameError),
 }
 
@@ -58,7 +54,7 @@ impl Inbound {
                 total: FRAME_PREFIX_BYTES,
             };
         };
-        // What may be large is known a little later than how large it claims to be.
+        // The limit depends on the API key, which arrives after the length.
         let max = match (expected, rest.first_chunk()) {
             (Expected::Answers { bytes_max }, _) => *bytes_max,
             (Expected::Requests(limits, stage), Some(key)) => {
@@ -85,10 +81,10 @@ impl Inbound {
         Next::Frame(frame.slice(FRAME_PREFIX_BYTES..))
     }
 
-    /// Makes room for the next read and returns how many bytes it may take.
+    /// Prepares the next read and returns its maximum size.
     ///
-    /// A frame that is larger than an ordinary buffer gets one of its own that holds it alone and ends with it. It grows only as
-    /// bytes arrive, unless its length is `trusted`: a length is a claim, not a reason to set memory aside.
+    /// A frame larger than an ordinary buffer gets a dedicated one. Unless its length is `trusted`, that grows only as bytes
+    /// arrive, so that a length prefix alone reserves no memory.
     pub(super) fn make_room(
         &mut self,
         buffers: &mut Buffers,
@@ -99,11 +95,11 @@ impl Inbound {
         if total <= READ_BYTES {
             let room = self.buffer.capacity() - held;
             let missing = total - held.min(total);
-            // What is left of a buffer is as good as a whole one, as long as reads do not become small.
+            // Keep using the rest of the buffer until reads would become small.
             if room < missing.max(READ_BYTES_MIN) || held == 0 {
                 self.exchange(buffers, READ_BYTES);
             }
-            // The next frame is probably large too, and what is read with its length has to be copied to its own buffer.
+            // The next frame is probably large too, and bytes read with its length must be copied to its buffer.
             if self.was_large && held == 0 {
                 return REST_BYTES_MAX;
             }
@@ -138,7 +134,7 @@ impl Inbound {
         }
     }
 
-    /// Gives memory back while nothing more arrives: all of it when no byte is held, most of it when few are.
+    /// Releases an idle connection's buffer: entirely if it is empty, mostly if it holds few bytes.
     pub(super) fn rest(&mut self, buffers: &mut Buffers, scarce: bool) {
         let held = self.received().len();
         if self.lent == 0
@@ -154,7 +150,6 @@ impl Inbound {
         self.replace(buffers, BytesMut::from(self.received()), 0);
     }
 
-    /// Returns how much memory is held.
     pub(super) fn memory(&self) -> usize {
         if self.lent == 0 {
             self.buffer.len()
@@ -219,7 +214,7 @@ const SLOW_SWEEPS: u8 = 3;
 /// Below this much room a buffer is exchanged for an empty one.
 const READ_BYTES_MIN: usize = 16 * 1024;
 
-/// So few bytes are copied to a place of their own while a connection rests.
+/// An idle connection copies up to this many bytes out of its pooled buffer, to release it.
 const REST_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

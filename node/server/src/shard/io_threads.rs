@@ -1,4 +1,4 @@
-//! The threads beside the event loop that `num.network.threads` allows. They start when they are first needed.
+//! The extra I/O threads of `num.network.threads`, started on demand.
 
 use std::{
     collections::VecDeque,

@@ -4,20 +4,20 @@ use std::time::Duration;
 
 use seedlog_core::protocol::FrameLimits;
 
-/// What a shard needs to know before its machine runs.
+/// A shard's connection and memory limits.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// The largest frames that are accepted.
     pub frames: FrameLimits,
-    /// How many connections are held at once (`max.connections`).
+    /// The broker-wide limit, `max.connections`.
     pub connections_max: usize,
-    /// How many connections of one address are held at once (`max.connections.per.ip`).
+    /// The limit per client address, `max.connections.per.ip`.
     pub connections_per_address_max: usize,
-    /// The listeners over which nodes reach one another, by position: clients that fill the broker must not cut it off.
+    /// The indexes of the inter-node listeners, which stay reachable when clients reach the connection limit.
     pub listeners_of_nodes: Vec<u16>,
-    /// Those among them that only controllers and brokers use: no address has too many connections there.
+    /// The indexes of the controller listeners, which have no per-address limit.
     pub listeners_of_controllers: Vec<u16>,
-    /// How long a connection may be silent (`connections.max.idle.ms`).
+    /// The idle timeout, `connections.max.idle.ms`.
     pub idle_max: Option<Duration>,
     /// How much memory partly received frames and pending Produce requests may hold together.
     pub partial_bytes_max: usize,

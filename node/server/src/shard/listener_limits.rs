@@ -21,7 +21,7 @@ struct Scope {
 }
 
 impl ListenerLimits {
-    /// Returns the setting that keeps a listener from accepting. Only its own limits bind a listener of nodes.
+    /// Returns the setting that keeps a listener from accepting. Broker-wide limits do not apply to inter-node listeners.
     pub(super) fn reached(
         &mut self,
         broker: &Broker,

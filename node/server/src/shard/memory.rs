@@ -10,7 +10,7 @@ use crate::machine::Machine;
 /// Above the default request size of Kafka's clients.
 const ORDINARY_FRAME_BYTES: usize = 2 << 20;
 
-/// Who holds the memory for requests, and who waits for it.
+/// Tracks request memory and the connections that wait for it.
 #[derive(Debug, Default)]
 pub(super) struct RequestMemory {
     /// Memory held by frames that have not arrived in full.
@@ -19,7 +19,6 @@ pub(super) struct RequestMemory {
     large_bytes: usize,
     /// The machine's pending Produce bytes as last seen; when they fall, waiting connections try again.
     produce_bytes: usize,
-    /// Connections that wait for such memory.
     short_of_memory: Vec<ConnectionId>,
     /// The one connection whose frame may exceed the limit.
     overdraft: Option<ConnectionId>,
@@ -74,7 +73,7 @@ impl<M: Machine> Shard<M> {
         let is_authenticated = connection.unauthenticated_since.is_none();
         let (needed, share) = match connection.origin {
             _ if !is_authenticated => (total, limit / 2),
-            // Its buffer doubles as bytes arrive, so an announcement alone takes no turn from others.
+            // The buffer doubles as bytes arrive, so a length prefix alone blocks no other connection.
             _ if total > ORDINARY_FRAME_BYTES => (
                 total.min(2 * connection.memory.max(READ_BYTES)),
                 limit - limit / 4,
@@ -102,7 +101,7 @@ impl<M: Machine> Shard<M> {
         self.machine.pending_produce_bytes() + self.validation.bytes()
     }
 
-    /// Notes how much memory a connection holds now; those that wait for some try again when it became less.
+    /// Updates a connection's memory usage, and wakes the waiting connections if it fell.
     pub(super) fn account(&mut self, id: ConnectionId) {
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
@@ -160,7 +159,7 @@ impl<M: Machine> Shard<M> {
         for id in std::mem::take(&mut self.memory.short_of_memory) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 connection.short_of_memory = false;
-                // The one whose turn it is has looked already, and would sleep on.
+                // The current connection has already checked, and would miss the wake-up.
                 connection.again |= self.current == Some(id);
                 self.wake(id);
             }

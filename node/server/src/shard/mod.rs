@@ -1,8 +1,8 @@
-//! One shard: a thread that owns a machine and all its sockets.
+//! The event loop: one thread, called a shard, that owns a state machine and all its sockets.
 //!
-//! A turn reads what a socket has, feeds the machine whole frames, performs the file operations that do not block, and writes
-//! the answers, without handing a small request to another thread: waking one costs more than all the work on it. Each
-//! connection is a task of the thread's own event loop that borrows the shard for its turn and never across a suspension.
+//! A turn is one iteration: it reads a socket, feeds whole frames to the machine, performs non-blocking file operations and writes
+//! the responses. A small request never changes threads, because a wake-up costs more than handling it. Each connection is a local
+//! task that borrows the shard for one turn, never across an await.
 
 use std::{
     cell::RefCell, io, net::TcpListener, path::PathBuf, rc::Rc, task::Waker, time::Duration,
@@ -58,7 +58,7 @@ pub use tasks::{Exit, Stop};
 use throttle::Throttle;
 use validation::Validation;
 
-/// Log directories that are locked, and sockets that are bound: what can fail before a machine is made.
+/// Locked log directories and bound sockets: the fallible setup that precedes a machine's creation.
 #[derive(Debug)]
 pub struct Ground {
     pub(crate) monitor: Monitor,
@@ -66,7 +66,7 @@ pub struct Ground {
     files: Files,
     done: UnboundedReceiver<Done>,
     listeners: Vec<TcpListener>,
-    /// How many connections there are descriptors for.
+    /// The descriptor budget for connections.
     connections_room: usize,
     /// `num.network.threads`.
     pub(crate) threads: usize,
@@ -105,7 +105,7 @@ impl Ground {
     }
 }
 
-/// Sees the events of a machine: logs, and the line that says that clients can connect.
+/// Receives a machine's events, for logging and the ready line.
 pub type Observer = Box<dyn FnMut(&Event)>;
 
 /// Runs a machine until it has stopped.
@@ -180,12 +180,11 @@ pub fn serve<M: Machine + 'static>(
     let run = tasks::run(shard, listeners, done, stop);
     let exit = tasks.block_on(&runtime, tasks::unless_killed(kill, run));
     drop(tasks);
-    // Looking up the name of a host may take as long as it likes; nobody waits for it any more.
+    // Do not wait for DNS lookups in progress.
     runtime.shutdown_background();
     exit
 }
 
-/// The state of the thread.
 struct Shard<M> {
     clock: Clock,
     /// Both clocks at the start of the turn.
@@ -193,7 +192,7 @@ struct Shard<M> {
     machine: M,
     files: Files,
     limits: Limits,
-    /// How many connections there are descriptors for.
+    /// The descriptor budget for connections.
     connections_room: usize,
     connections: FxHashMap<ConnectionId, Connection>,
     accepted: accept::Accepted,
@@ -202,38 +201,37 @@ struct Shard<M> {
     handshakes: usize,
     tls_failures: Throttle,
     next_connection: u64,
-    /// Connections that the machine asked for and that are not there yet.
     dials: Dials,
     buffers: Buffers,
-    /// Where bytes land that are looked for outside the event loop.
+    /// The buffer for the extra read before an inline fsync.
     glance: Vec<u8>,
     memory: RequestMemory,
-    /// Connections that got something to send in this turn.
+    /// Connections to flush in this turn.
     dirty: Vec<ConnectionId>,
     /// The connection whose task runs; it needs no waking.
     current: Option<ConnectionId>,
-    /// The connection that moved bytes last, and when that had been another one.
+    /// The last connection to transfer bytes, and since when no other has.
     mover: (Option<ConnectionId>, Instant),
     validation: Validation,
     completed: Vec<Completion>,
     put_off: PutOff,
-    /// Goes on with what was put off.
+    /// Wakes the task that runs deferred storage operations.
     later: Option<Waker>,
     observer: Observer,
     monitor: Monitor,
     stopped: bool,
     fatal: Option<String>,
     timer: Option<Waker>,
-    /// When the timer's task will next look at the clock by itself.
+    /// When the timer task next wakes.
     armed: Instant,
     main: Option<Waker>,
     longest_turn: Duration,
-    /// Holds back log lines that strangers could otherwise fill a disk with.
+    /// Rate-limits log lines that any peer can trigger, which could fill the disk.
     refusals: Throttle,
 }
 
 impl<M: Machine> Shard<M> {
-    /// Runs one turn: `act` feeds the machine, then everything that came of it is sent.
+    /// Runs one turn: `act` feeds the machine, then its outputs are sent.
     fn turn<T>(&mut self, act: impl FnOnce(&mut Self) -> T) -> T {
         self.now = self.clock.now();
         let begin = self.now.instant;
@@ -262,7 +260,6 @@ impl<M: Machine> Shard<M> {
         result
     }
 
-    /// Notes that a connection moved bytes.
     fn note_moved(&mut self, id: ConnectionId) {
         if self.mover.0 != Some(id) {
             self.mover = (Some(id), self.now.instant);
@@ -270,17 +267,17 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Returns whether only one connection has moved bytes for a while: what is open beside it and silent, as the connection
-    /// is by which a client learned of the cluster, has nothing that a sync could hold up.
+    /// Returns whether only one connection has been active lately. An fsync cannot delay idle ones, such as a bootstrap
+    /// connection.
     fn is_alone(&self) -> bool {
         let unchanged = self.now.instant.since(self.mover.1);
         self.connections.len() <= 1 || unchanged >= SILENT_AFTER
     }
 
-    /// Performs the writes that waited for the end of the turn, and sends what came of everything.
+    /// Performs the pending writes and inline fsyncs, and sends the resulting responses.
     fn settle(&mut self) {
         loop {
-            // Answers first: what is still to be written is not what they rest on.
+            // Queued responses do not depend on the pending writes, so send them first.
             self.flush_dirty();
             self.files.write_pending(&mut self.completed);
             if !self.completed.is_empty() {
@@ -292,7 +289,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Feeds one input and carries out what it brings about.
+    /// Feeds one input and processes its outputs.
     fn feed(&mut self, input: Input) {
         self.record(&input);
         self.machine.handle(self.now, input);
@@ -305,7 +302,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Carries out the machine's outputs, feeding back at once what does not block, and then a share of what was put off.
+    /// Processes the machine's outputs, feeding back immediate completions, and then some deferred operations.
     fn carry_out(&mut self) {
         loop {
             self.carry_out_quick();
@@ -322,7 +319,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Returns whether queued operations have had their share of this turn. At startup they get all of it while nobody is connected.
+    /// Returns whether deferred operations have used their time in this turn. At startup, without connections, they get the whole
+    /// turn.
     fn share_used(&self) -> bool {
         (self.files.is_serving() || !self.connections.is_empty())
             && !self.put_off.is_full()
@@ -380,13 +378,13 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Returns whether the turn has lasted so long that others should have theirs.
+    /// Returns whether the turn has exceeded its time budget.
     fn is_long(&self) -> bool {
         self.clock.instant().since(self.now.instant) >= self.files.turn_max()
     }
 
     fn feed_completions(&mut self) {
-        // Together: what one sync can cover should not be asked for one by one.
+        // Feed completions together, so that the machine requests one fsync for all.
         let input = match self.completed.len() {
             0 => return,
             1 => self.completed.pop().map(Input::Storage),
@@ -397,7 +395,6 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Takes the end of work that a worker did.
     fn on_done(&mut self, done: Done) {
         match done {
             Done::Storage(completion, file) => {
@@ -445,7 +442,7 @@ impl<M: Machine> Shard<M> {
         (self.observer)(event);
     }
 
-    /// Wakes the timer's task when the deadline has come nearer than what it sleeps until.
+    /// Wakes the timer task if the machine's deadline has moved earlier.
     fn wake_timer(&mut self) {
         if self.machine.deadline().is_some_and(|due| due < self.armed)
             && let Some(waker) = self.timer.take()
@@ -460,7 +457,6 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Has a connection's task look at it again.
     fn wake(&mut self, id: ConnectionId) {
         if self.current != Some(id)
             && let Some(connection) = self.connections.get_mut(&id)
@@ -470,14 +466,14 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// Work on folders gives way to others after so long a turn.
+/// Directory operations yield once a turn is this long.
 const FOLDERS_SHARE: Duration = Duration::from_millis(1);
 
-/// Writes wait for a later turn after so long.
+/// Writes are deferred once a turn is this long.
 const WRITES_SHARE: Duration = Duration::from_millis(10);
 
-/// A connection that moved no byte for so long is not one whose requests come one after the other.
+/// A connection without traffic for this long counts as idle.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 
-/// A turn this long delays everybody else noticeably.
+/// A turn this long noticeably delays other connections.
 const SLOW_TURN: Duration = Duration::from_millis(50);

@@ -60,7 +60,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Runs the machine's timers, one of which judges the disk.
+    /// Runs the machine's timers, including the disk stall check.
     pub(super) fn on_timeout(&mut self) {
         if let Some(oldest) = self.files.take_fsync_progress() {
             self.machine.update(Call::FsyncProgress(oldest));

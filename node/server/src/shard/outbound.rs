@@ -1,4 +1,4 @@
-//! From frames to a socket: answers that wait for room, in order, and ranges of files among them.
+//! Queues a connection's outgoing frames, including file ranges, and writes them in order.
 
 use std::{
     collections::VecDeque,
@@ -17,7 +17,6 @@ use crate::{
     tls::{RECORDS_BYTES_MAX, Tls},
 };
 
-/// What was promised to a connection and not yet sent.
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
     pieces: VecDeque<Piece>,
@@ -32,32 +31,27 @@ enum Piece {
     Range(OpenRange),
 }
 
-/// How far a flush came.
 #[derive(Debug)]
 pub(super) enum Flushed {
-    /// Nothing waits any more.
     All,
-    /// The socket takes no more, or a worker fetches what comes next.
+    /// The socket is full, or a worker is reading the next range.
     Blocked,
-    /// There is more that could be sent; it is the turn of others.
+    /// More can be sent, but the turn's budget is used up.
     Share,
     /// A range must be brought into the page cache first.
     Cold {
-        /// The file.
         source: Arc<OpenFile>,
-        /// Position of the first byte.
         at: u64,
-        /// How many bytes.
         len: usize,
     },
     /// The peer is gone.
     Gone(io::Error),
-    /// Bytes of a file that were promised cannot be read.
+    /// A queued file range cannot be read.
     Unreadable(FileId, StorageFault),
 }
 
 impl Outbound {
-    /// Appends a frame; its ranges are pinned now, at the moment of the promise.
+    /// Queues a frame and pins its file ranges.
     pub(super) fn push(
         &mut self,
         frame: Frame,
@@ -77,22 +71,18 @@ impl Outbound {
         Ok(())
     }
 
-    /// Returns how many bytes wait.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Returns whether nothing waits.
     pub(super) fn is_empty(&self) -> bool {
         self.pieces.is_empty()
     }
 
-    /// Returns whether a worker fetches what is to be sent next.
     pub(super) const fn is_warming(&self) -> bool {
         self.warming
     }
 
-    /// Returns the file whose range is to be sent next.
     pub(super) fn first_file(&self) -> Option<FileId> {
         match self.pieces.front() {
             Some(Piece::Range(range)) => Some(range.id),
@@ -100,12 +90,11 @@ impl Outbound {
         }
     }
 
-    /// Notes that the range that comes next was brought into the page cache.
     pub(super) const fn on_warm(&mut self) {
         self.warming = false;
     }
 
-    /// Sends what the socket takes, but no more than one share of the thread's time.
+    /// Sends until the socket is full or the turn's budget is used up.
     pub(super) fn flush(&mut self, stream: &TcpStream, mut tls: Option<&mut Tls>) -> Flushed {
         let mut share = SHARE_BYTES;
         loop {
@@ -177,7 +166,7 @@ impl Outbound {
                 }
                 Piece::Bytes(_) => break,
                 Piece::Range(_) => {
-                    // Keeps a head from leaving as a packet of its own before the bytes that belong to it.
+                    // Avoids a separate packet for the header that precedes a range.
                     more = true;
                     break;
                 }
@@ -202,8 +191,7 @@ impl Outbound {
         }
     }
 
-    /// Replaces small ranges among the next pieces by their bytes, where the page cache holds them: one call then sends them
-    /// together with what surrounds them.
+    /// Replaces small cached ranges with their bytes, so that one call sends them with the adjacent pieces.
     fn copy_small_ranges(&mut self) {
         let mut copied = 0;
         for piece in self.pieces.iter_mut().take(SLICES_MAX) {
@@ -217,18 +205,16 @@ impl Outbound {
             copied += bytes.len();
             match fill_cached(&range.source, range.at, &mut bytes) {
                 Ok(true) => *piece = Piece::Bytes(Bytes::from(bytes)),
-                // Whatever is wrong is seen again, and acted on, when the range is next to be sent.
+                // The error recurs, and is handled, when the range is sent.
                 Ok(false) | Err(_) => return,
             }
         }
     }
 
-    /// Sends bytes of the range at the front without copying them, from the page cache to the socket, piece by piece, so that one connection neither
-    /// waits for a disk nor takes all the time.
+    /// Sends the first range zero-copy, in chunks, so that a connection neither blocks on the disk nor monopolises the thread.
     ///
-    /// Sent bytes stay pages of the file until the peer has read them. A truncation takes whole pages out of the file and leaves
-    /// them as they were sent, but clears the rest of the page in which it cuts: a peer may find zeros there, in a batch that the
-    /// core has given up, and sees that by the batch's checksum.
+    /// Sent bytes reference the file's pages until the peer has read them. A truncation leaves whole dropped pages unchanged, but
+    /// zeroes the rest of the new last page. The peer may thus receive zeros in a truncated batch, which fails its CRC.
     fn send_range(
         &mut self,
         stream: &TcpStream,
@@ -273,8 +259,8 @@ impl Outbound {
             };
         }
         if is_warm {
-            // A worker has just read these bytes; that they are not cached now means that the file has become shorter, or that
-            // memory is very short. Reading them here is the way on in both cases.
+            // A worker has just read these bytes, so either the file has shrunk or memory is very short. A blocking read makes
+            // progress in both cases.
             return self.send_uncached();
         }
         range.warm_up_to = chunk_end;
@@ -335,8 +321,7 @@ impl Outbound {
     }
 }
 
-/// Probes whether the page cache seems to hold the next bytes of a range: one byte in each stretch that the system would read
-/// ahead together.
+/// Estimates whether a range's next bytes are cached, by probing one byte per read-ahead window.
 fn is_cached(range: &OpenRange, len: usize) -> io::Result<bool> {
     let last = len.saturating_sub(1);
     let mut offset = 0;
@@ -354,7 +339,7 @@ fn is_cached(range: &OpenRange, len: usize) -> io::Result<bool> {
     }
 }
 
-/// Tells an error of the file from one of the socket.
+/// Returns whether an error comes from the file rather than the socket.
 fn is_of_file(error: &io::Error) -> bool {
     use rustix::io::Errno;
     matches!(
@@ -363,10 +348,10 @@ fn is_of_file(error: &io::Error) -> bool {
     )
 }
 
-/// How much one flush sends before others get their turn.
+/// The most bytes sent per turn.
 const SHARE_BYTES: usize = 1024 * 1024;
 
-/// How much of a range is looked for in the page cache, and sent, at a time.
+/// The bytes of a range that are probed and sent at a time.
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// A smaller rest of a range is copied: one call then sends it together with its neighbours.

@@ -1,6 +1,6 @@
-//! Storage operations that run in later turns of the event loop, so that thousands of them delay no heartbeat.
+//! Defers storage operations to later turns of the event loop, so that thousands of them delay no heartbeat.
 //!
-//! Directory operations always wait here, and writes do once a turn is long. Each kind has its own queue, so that no write waits
+//! Directory operations are always deferred, and writes once a turn is long. Each kind has its own queue, so that no write waits
 //! for the creation of other files. Later operations on a file join its queue.
 
 use std::{
@@ -73,7 +73,6 @@ impl PutOff {
         None
     }
 
-    /// Returns whether an operation can run.
     pub(super) fn is_ready(&mut self, files: &mut Files) -> bool {
         !self.writes.ops.is_empty() || self.is_directory_ready(files)
     }

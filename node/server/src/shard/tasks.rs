@@ -1,4 +1,4 @@
-//! What runs beside the connections: the timer, the ends of work that blocked, the sweep, the stop.
+//! The shard's background tasks: timers, disk completions, idle connection expiry and shutdown.
 
 use std::{
     cell::RefCell,
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{files::Done, machine::Machine, signals::StopSignals};
 
-/// Where the wish to stop comes from. The first asks for an orderly stop, the second ends it at once.
+/// The source of shutdown requests. The first starts a controlled shutdown, and the second forces an exit.
 #[derive(Debug, Default)]
 pub enum Stop {
     /// SIGTERM, SIGINT and, unless the process inherited it as ignored, SIGHUP.
@@ -40,11 +40,11 @@ pub enum Stop {
 /// How a shard ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Exit {
-    /// In good order.
+    /// After a clean shutdown.
     Clean,
-    /// The machine could not go on, and said why.
+    /// After a fatal error, with its reason.
     Fatal(String),
-    /// At once, because stopping was asked for a second time.
+    /// Immediately, after a second shutdown request.
     Forced,
 }
 
@@ -142,7 +142,7 @@ fn poll_end<M: Machine>(
     }
 }
 
-/// Gives the last answers some time to leave.
+/// Waits briefly for the last responses to be sent.
 async fn drain<M: Machine>(shard: &Shared<M>) {
     for _ in 0..DRAIN_STEPS {
         if shard.borrow().is_drained() {
@@ -170,7 +170,7 @@ fn shutdown_requests(stop: Stop) -> io::Result<UnboundedReceiver<()>> {
     Ok(requests)
 }
 
-/// Feeds the ends of work that blocked.
+/// Feeds the results of the disk threads.
 async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<Done>) {
     while let Some(first) = done.recv().await {
         let is_long = shard.borrow_mut().turn(|shard| {
@@ -189,7 +189,7 @@ async fn completions<M: Machine>(shard: Shared<M>, mut done: UnboundedReceiver<D
     }
 }
 
-/// Goes on with work on folders, a share at a time.
+/// Runs deferred storage operations, one time slice per turn.
 async fn put_off<M: Machine>(shard: Shared<M>) {
     loop {
         poll_fn(|context| {
@@ -216,7 +216,7 @@ pub(super) fn wake_after_io(context: &mut Context<'_>) {
     );
 }
 
-/// Feeds timeouts. The clock decides whether one is due, the sleep only when to look.
+/// Feeds timeouts. The sleep only triggers a check; the clock decides whether one is due.
 async fn timer<M: Machine>(shard: Shared<M>) {
     let far = shard.borrow().clock.to_std(Instant::NEVER);
     let mut sleep = pin!(sleep_until(far.into()));
@@ -246,7 +246,7 @@ async fn timer<M: Machine>(shard: Shared<M>) {
     .await;
 }
 
-/// Looks now and then for connections that are silent, and for memory that nobody uses.
+/// Periodically closes idle connections and frees unused memory.
 async fn sweep<M: Machine>(shard: Shared<M>) {
     for round in 1_u64.. {
         tokio::time::sleep(SWEEP).await;
@@ -280,13 +280,13 @@ impl<M: Machine> Shard<M> {
             .iter()
             .filter(|(_, connection)| {
                 let silence = self.now.instant.since(connection.active);
-                // What the machine dialled is its own to close.
+                // The machine closes its outbound connections itself.
                 (silence > idle_max && !connection.is_dialled())
                     || (connection.closing && silence > LINGER)
             })
             .map(|(id, _)| *id)
             .collect();
-        // In the order of their arrival: what the machine sees does not hang on a table's inner order.
+        // Sort by arrival, so that the machine's inputs do not depend on hash order.
         silent.sort_unstable();
         for id in silent {
             if let Some(connection) = self.connections.get(&id) {
@@ -297,18 +297,17 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// So many timeouts are fed in one go before others have their turn.
+/// The most timeouts fed before yielding.
 const TIMEOUTS_MAX: u32 = 16;
 
-/// How often silent connections are looked for.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// Every so many sweeps, buffers kept for the next large frame are given back.
+/// The number of sweeps between releases of large buffers.
 const SHRINK_ROUNDS: u64 = 10;
 
-/// How long a connection that is closed may leave its last answer unread.
+/// How long a closing connection may leave its last response unread.
 const LINGER: Duration = Duration::from_secs(10);
 
-/// How long and how often to look whether the last answers have left.
+/// How many times shutdown checks whether the last responses were sent.
 const DRAIN_STEPS: u32 = 200;
 const DRAIN_STEP: Duration = Duration::from_millis(5);

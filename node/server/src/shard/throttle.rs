@@ -10,7 +10,7 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    /// Returns how many lines were held back before this one, `None` to hold back this one too.
+    /// Returns the number of lines suppressed before this one, or `None` to suppress it too.
     pub(super) fn admit(&mut self, now: Instant) -> Option<u64> {
         if now < self.next {
             self.held_back += 1;

@@ -1,6 +1,6 @@
-//! What a trust store trusts. As in Java, each certificate vouches for itself, but only a CA vouches for others.
+//! Interprets a trust store as Java does: each certificate is trusted itself, but only a CA is trusted as an issuer.
 //!
-//! rustls alone would take any of them for a CA, so that a trusted client could sign a certificate in any name.
+//! rustls alone would treat all of them as CAs, so a trusted client could sign a certificate in any name.
 
 use rustls::{
     CertificateError, DistinguishedName, Error, RootCertStore,
@@ -28,7 +28,7 @@ pub(super) struct Trust {
     subjects: Vec<DistinguishedName>,
 }
 
-/// What stays the same when a certificate is renewed: its subject, its key and its alternative names.
+/// The parts of a certificate that survive renewal: subject, key and alternative names.
 #[derive(Debug, PartialEq, Eq)]
 struct Identity([Vec<u8>; 3]);
 
@@ -128,7 +128,7 @@ impl Trust {
     }
 }
 
-/// A certificate before version 3 has no extensions with which to say so.
+/// A certificate before version 3 has no extension that marks a CA.
 fn is_authority(certificate: &X509Certificate<'_>) -> bool {
     let may_sign = certificate
         .key_usage()

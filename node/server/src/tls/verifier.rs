@@ -1,5 +1,5 @@
-//! Verifies a peer's certificate with the checks of rustls, whose own verifiers neither skip the host name, which Kafka allows,
-//! nor tell a trusted peer from a CA.
+//! Verifies peer certificates. The verifiers of rustls can neither skip the host name check, as Kafka allows, nor distinguish a
+//! trusted peer from a CA.
 
 use std::sync::Arc;
 

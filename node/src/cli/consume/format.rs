@@ -1,4 +1,4 @@
-//! How a record is written: as Kafka's console consumer writes it.
+//! Formats records as Kafka's console consumer does.
 
 use std::io::{self, Write};
 
@@ -74,7 +74,6 @@ impl FormatArgs {
     }
 }
 
-/// A form of lines.
 #[derive(Debug, Default)]
 pub(super) struct Format {
     timestamp: bool,
@@ -90,7 +89,6 @@ pub(super) struct Format {
 }
 
 impl Format {
-    /// Writes a record and the end of its line.
     pub(super) fn write(
         &self,
         out: &mut impl Write,

@@ -1,4 +1,4 @@
-//! `seedlog consume`: records become lines on standard output.
+//! `seedlog consume`: prints records to standard output.
 
 mod format;
 mod member;
@@ -109,7 +109,7 @@ pub(super) struct ConsumeArgs {
     bootstrap: Bootstrap,
 }
 
-/// A start, as `--offset` names it.
+/// The value of `--offset`.
 #[derive(Clone, Copy, Debug)]
 struct Offset(StartAt);
 
@@ -182,7 +182,7 @@ impl ConsumeArgs {
 pub(super) fn run(args: &ConsumeArgs) -> ExitCode {
     match block_on(consume(args)) {
         Ok(code) => code,
-        // Whoever reads the output has seen enough.
+        // The reader closed the pipe, as `head` does.
         Err(CommandError::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             ExitCode::SUCCESS
         }
@@ -260,7 +260,6 @@ async fn last_offsets(
     offsets.collect()
 }
 
-/// What the command is at.
 struct Work<'a> {
     args: &'a ConsumeArgs,
     driver: Driver<Consumer>,
@@ -274,7 +273,6 @@ struct Work<'a> {
     troubles: Troubles,
     /// How long to wait for each next record.
     patience: Option<Duration>,
-    /// When the last record came.
     heard: Instant,
 }
 
@@ -289,7 +287,7 @@ impl Work<'_> {
                     ended = Ok(ExitCode::from(INTERRUPTED));
                     break;
                 }
-                // What is there is written before anything else; what is buffered, when nothing is.
+                // Available records come first; the output is flushed only when there are none.
                 happening = self.driver.next() => happening,
                 () = idle(self.heard, self.patience) => {
                     let mut topics = self.args.topics().into_iter();
@@ -302,7 +300,7 @@ impl Work<'_> {
                 }
                 () = time::sleep(FLUSH_AFTER), if !self.out.buffer().is_empty() => {
                     self.out.flush()?;
-                    // Whoever reads the output may have taken long.
+                    // Time blocked on standard output does not count as idle.
                     self.heard = Instant::now();
                     continue;
                 }
@@ -356,7 +354,7 @@ impl Work<'_> {
     }
 }
 
-/// Names the partitions that may hold more than was written.
+/// Returns the error that lists the partitions not read to their end.
 fn unread(partitions: &BTreeSet<TopicPartition>) -> CommandError {
     let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     let text = format!(
@@ -396,7 +394,7 @@ fn report_fault(event: ConsumerEvent) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Ends when nothing has come for too long.
+/// Completes when the idle timeout expires.
 async fn idle(heard: Instant, patience: Option<Duration>) {
     match patience {
         Some(patience) => time::sleep_until(heard + patience).await,
@@ -404,8 +402,8 @@ async fn idle(heard: Instant, patience: Option<Duration>) {
     }
 }
 
-/// How long written records may wait for more before they are shown.
+/// How long output may stay buffered while no record arrives.
 const FLUSH_AFTER: Duration = Duration::from_millis(5);
 
-/// As a shell reports a process that ended by SIGINT.
+/// The status that a shell reports after SIGINT.
 const INTERRUPTED: u8 = 130;

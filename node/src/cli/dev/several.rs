@@ -1,8 +1,7 @@
-//! Several nodes in one process: a cluster to try things on.
+//! Runs a development cluster of several nodes in one process.
 //!
-//! Each node is what it would be as a process of its own: it has a thread with its own event loop and sockets, and its own
-//! folder. Nothing is shared between them, and they reach one another over the loopback. One loop for all would save two
-//! wake-ups per replicated write, but a node that waits for its disk would then hold up the heartbeats of the others.
+//! Each node has its own thread, event loop, sockets and directory, and reaches the others over loopback. A shared loop would save
+//! two wake-ups per replicated write, but one node's disk wait would delay the others' heartbeats.
 
 use std::{
     fmt::Display,
@@ -37,13 +36,11 @@ use crate::{
     signals::StopSignals,
 };
 
-/// A node that can be run: its settings, and its sockets in the order of its listeners.
+/// A node's configuration, and its bound sockets in listener order.
 type Ready = (NodeConfig, Vec<TcpListener>);
 
-/// How a node ended.
 type Ended = Result<Exit, StartError>;
 
-/// Why the nodes cannot be set up.
 #[derive(Debug, thiserror::Error)]
 enum SetupError {
     #[error(transparent)]
@@ -56,7 +53,7 @@ enum SetupError {
     Ports { brokers: u16, first: u16, last: u32 },
 }
 
-/// Refuses a folder that another number of brokers has used: their partitions and votes are spread over them.
+/// Rejects a data directory of a different number of brokers, since replicas and voters are spread over all of them.
 pub(super) fn check_folder(data: &str, brokers: u16) -> Result<(), String> {
     let data = Path::new(data);
     let is_used = |folder: &Path| folder.join("meta.properties").exists();
@@ -96,7 +93,7 @@ fn failed(error: impl Display) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// Binds everything first: only then is it known where the voters listen when the system chooses the ports.
+/// Binds all sockets first, because the voter list needs the ports that the system chooses.
 fn set_up(args: &DevArgs) -> Result<Vec<Ready>, SetupError> {
     if args.brokers == 1 {
         let config = super::config(args)?;
@@ -177,12 +174,12 @@ fn voter(broker: &BrokerConfig) -> Option<Voter> {
     })
 }
 
-/// Runs all nodes until all have ended. One that ends by itself takes the others with it.
+/// Runs until all nodes have exited. If one exits by itself, the others are stopped.
 fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
     logging::end_on_panic();
     logging::start();
     for note in nodes.iter().take(1).flat_map(|(config, _)| &config.notes) {
-        tracing::warn!("{note}");
+        tracing::warn!(target: LOG_TARGET, "{note}");
     }
     let count = nodes.len();
     let registry = Registry::new(count);
@@ -231,9 +228,9 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
             })
         };
         let run = move || {
-            let _span = tracing::info_span!("node", id).entered();
+            let _span = tracing::info_span!(target: LOG_TARGET, "node", id).entered();
             let ended = run_node();
-            // Whoever waits for it may be gone already, after a second signal.
+            // After a second signal the receiver may be gone.
             let _ = sender.send(ended);
         };
         if let Err(error) = thread::Builder::new().name(format!("node-{id}")).spawn(run) {
@@ -247,7 +244,7 @@ fn run_nodes(nodes: Vec<Ready>, faults: Option<SocketAddr>) -> ExitCode {
     }
 }
 
-/// Hands signals on until every node has ended.
+/// Forwards signals until every node has exited.
 fn wait_for_all(
     stops: &[UnboundedSender<()>],
     registry: &Registry,
@@ -268,7 +265,7 @@ fn wait_for_all(
                 },
                 () = signals.recv() => None,
             };
-            // The first that ends by itself takes the others with it; the later ones end because they were asked.
+            // Only the first exit stops the other nodes; later exits result from it.
             if ended.is_none() || !asked {
                 ask_all(stops);
                 registry.stop_all();
@@ -281,7 +278,7 @@ fn wait_for_all(
     })
 }
 
-/// Asks every node to stop; a second time, at once. One that has ended does not listen any more.
+/// Requests a shutdown of every running node. A second call forces it.
 fn ask_all(stops: &[UnboundedSender<()>]) {
     monitor::expect_outage();
     for stop in stops {
@@ -289,7 +286,7 @@ fn ask_all(stops: &[UnboundedSender<()>]) {
     }
 }
 
-/// Chooses what the process's exit code tells: the first failure, else that it was forced.
+/// Chooses the result for the exit status: the first failure, else a forced exit.
 fn worse(one: Ended, other: Ended) -> Ended {
     let rank = |ended: &Ended| match ended {
         Ok(Exit::Clean) => 0,
@@ -303,11 +300,14 @@ fn worse(one: Ended, other: Ended) -> Ended {
     }
 }
 
-/// Where the nodes' controllers listen: nobody else needs them.
+/// The released name in log filters and JSON logs.
+const LOG_TARGET: &str = "seedlog::cli::dev::several";
+
+/// Controllers are reached only from within this process.
 const LOOPBACK: &str = "127.0.0.1";
 
-/// As many replicas as a topic that is to survive any one broker's loss without a pause has.
+/// The replication factor that tolerates the loss of one broker.
 const REPLICAS: u16 = 3;
 
-/// How many of them must be in sync.
+/// `min.insync.replicas`.
 const IN_SYNC: u16 = 2;

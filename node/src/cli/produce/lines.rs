@@ -1,4 +1,4 @@
-//! Chunks of input become lines of bounded length.
+//! Splits input into lines of bounded length.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
@@ -36,12 +36,12 @@ impl Lines {
         self.buffer.extend_from_slice(chunk);
     }
 
-    /// What is left is the last line, whether or not it ends.
+    /// At the end of input, the rest is the last line even without a terminator.
     pub(super) const fn end(&mut self) {
         self.ended = true;
     }
 
-    /// Returns the next line without its end; everything else in it is kept as it is.
+    /// Returns the next line without its terminator.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, CommandError> {
         if !self.buffer.is_empty()
             && std::mem::take(&mut self.follows_cr)

@@ -1,4 +1,4 @@
-//! `seedlog produce`: lines from standard input become records.
+//! `seedlog produce`: sends each line of standard input as a record.
 
 mod lines;
 mod progress;
@@ -115,7 +115,6 @@ pub(super) fn run(args: &ProduceArgs) -> ExitCode {
     }
 }
 
-/// What the command is at.
 struct Work<'a> {
     args: &'a ProduceArgs,
     driver: Driver<Producer>,
@@ -123,7 +122,7 @@ struct Work<'a> {
     topic: TopicName,
     headers: Vec<Header>,
     next: u64,
-    /// A record for which there was no room.
+    /// A record that did not fit the producer's buffer.
     waiting: Option<ProduceRecord>,
 }
 
@@ -183,7 +182,7 @@ impl Work<'_> {
                 ended = Some(Ended::Failed(error));
                 self.driver.machine_now().0.flush();
             }
-            // Without room for what is there already, no more is read.
+            // Stop reading while the producer's buffer is full.
             let may_read = ended.is_none() && self.waiting.is_none();
             tokio::select! {
                 biased;
@@ -196,7 +195,7 @@ impl Work<'_> {
                 },
                 _ = tick.tick() => self.progress.show(),
                 happening = self.driver.next() => self.happened(happening)?,
-                // With acks=0 nothing else tells that the broker takes no more.
+                // With acks=0 this is the only sign of a stalled broker.
                 () = unsent.stuck(patience), if ended.is_none() && self.args.acks == Acks::None => {
                     let text = format!("the broker read no data for {} ms", patience.as_millis());
                     ended = Some(Ended::Failed(CommandError::Said(text.into())));
@@ -249,7 +248,7 @@ impl Work<'_> {
         }
     }
 
-    /// Sends the lines that are there, as far as there is room.
+    /// Sends buffered lines until the producer's buffer is full.
     fn send_lines(&mut self, lines: &mut Lines) -> Result<(), CommandError> {
         loop {
             let record = match self.waiting.take() {
@@ -320,7 +319,7 @@ impl Work<'_> {
         }
     }
 
-    /// Says why the records have nowhere to go; the lines behind them have nowhere to go either.
+    /// Builds the error for a failure that all later lines would hit too.
     fn nowhere(&mut self, error: ErrorCode) -> CommandError {
         let topic = self.topic.clone();
         let cluster = self.driver.machine().cluster();
@@ -343,15 +342,14 @@ impl Work<'_> {
     }
 }
 
-/// Why no more is read.
+/// Why reading stopped.
 enum Ended {
     Input,
     Interrupted,
     Failed(CommandError),
 }
 
-/// Takes more input once most of what was sent has left. Without answers (acks=0) nothing else holds the input back when the broker
-/// is slower.
+/// Reads more input once most queued bytes are sent. With acks=0 this is the only backpressure.
 async fn next_chunk(
     input: &mut mpsc::Receiver<io::Result<Bytes>>,
     unsent: &Unsent,
@@ -382,8 +380,8 @@ fn read_input() -> mpsc::Receiver<io::Result<Bytes>> {
     receiver
 }
 
-/// As many bytes wait for their sockets before no more input is taken.
+/// Reading pauses at this many unsent bytes.
 const UNSENT_MAX: usize = 1 << 20;
 
-/// As a shell reports a process that ended by SIGINT.
+/// The status that a shell reports after SIGINT.
 const INTERRUPTED: u8 = 130;

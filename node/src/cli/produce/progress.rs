@@ -1,4 +1,4 @@
-//! What is said on standard error while records are sent, and in the end.
+//! Prints the producer's progress, errors and summary to standard error.
 
 use std::{
     io::{self, IsTerminal, Write as _},
@@ -16,7 +16,6 @@ use crate::cli::{
     troubles::Troubles,
 };
 
-/// Counts, and what was said already.
 #[derive(Debug)]
 pub(super) struct Progress<'a> {
     bootstrap: &'a Bootstrap,
@@ -59,7 +58,6 @@ impl<'a> Progress<'a> {
         self.troubles.take_last()
     }
 
-    /// Says that a broker cannot be reached.
     pub(super) fn trouble(&mut self, to: &Address, error: io::Error) {
         self.erase();
         self.troubles.tell(to, error);
@@ -88,7 +86,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Says that bytes never left. Nobody knows which lines were in them: they are not answered.
+    /// Reports unsent bytes. Without acknowledgements, the affected lines are unknown.
     pub(super) fn unsent(&mut self, bytes: usize) {
         if bytes > 0 {
             self.has_unsent = true;
@@ -120,7 +118,7 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Shows how far it has come, on a terminal.
+    /// Prints the progress if standard error is a terminal.
     pub(super) fn show(&self) {
         let done = self.delivered + self.unacknowledged;
         if self.lively && done > 0 {
@@ -135,7 +133,6 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// Says what came of it all.
     pub(super) fn summary(&self, topic: &TopicName, is_new: bool) {
         if self.quiet {
             return;
@@ -172,8 +169,7 @@ fn rate(count: u64, time: Duration) -> u64 {
     count.saturating_mul(1_000) / millis
 }
 
-/// How often progress is shown.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Errors that are told one by one.
+/// The most errors that are printed individually.
 const COMPLAINTS_MAX: u32 = 10;

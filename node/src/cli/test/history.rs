@@ -1,4 +1,4 @@
-//! What the application wrote, fetched and committed, as the brokers saw it.
+//! The application's writes, fetches and commits, as the brokers saw them.
 
 use super::incarnation::Incarnation;
 use std::{
@@ -56,10 +56,10 @@ impl fmt::Display for Partition {
     }
 }
 
-/// Stands for a record.
+/// A record's fingerprint.
 #[derive(Clone, Debug)]
 pub(super) struct Content {
-    /// Of the key and the value.
+    /// Covers the key and the value.
     pub(super) hash: u64,
     pub(super) key_hash: Option<u64>,
     pub(super) timestamp: i64,
@@ -183,7 +183,7 @@ pub(super) struct History {
     pub(super) connected: BTreeSet<u16>,
     /// Whether a consumer has joined a group or looked up its offsets.
     pub(super) uses_groups: bool,
-    /// When which instance exited or was killed.
+    /// The time and the instance of each exit or kill.
     pub(super) restarts: Vec<(Duration, u16)>,
     pub(super) events: Vec<(Duration, u16, Event)>,
     /// Writes that a fault kept from the broker. Those that it delivered later are in `writes` too.
@@ -218,7 +218,7 @@ impl History {
             .any(|it| (it.1, it.2) == (instance, event) && time.contains(&it.0))
     }
 
-    /// Returns since when the process ran that an instance had at a time.
+    /// Returns the start time of the process that an instance was running at `at`.
     pub(super) fn started(&self, instance: u16, at: Duration) -> Duration {
         self.restarts
             .iter()
@@ -267,10 +267,10 @@ impl History {
             .max()
     }
 
-    /// Returns a function whose values are equal for the copies of a record.
+    /// Returns a key function under which the duplicates of a record are equal.
     ///
-    /// Some clients stamp each attempt anew. So the timestamp counts only for content whose first write was acknowledged, which
-    /// the application may write again on purpose.
+    /// Some clients give each retry a new timestamp. The timestamp therefore counts only for content whose first write was
+    /// acknowledged, which the application may write again on purpose.
     pub(super) fn identity(
         &self,
     ) -> impl Fn(&Partition, &Content) -> (Partition, u64, Option<i64>) {

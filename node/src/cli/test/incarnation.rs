@@ -1,4 +1,4 @@
-//! What the brokers know of an instance's current process.
+//! Tracks the requests and connections of an instance's current process.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

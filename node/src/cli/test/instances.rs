@@ -66,7 +66,7 @@ pub(super) struct Instance {
     process: Option<Process>,
     /// `None` once it must not restart.
     next_start: Option<Instant>,
-    /// That of --signal.
+    /// The value of --signal.
     signal_command: Option<Command>,
     exits: Option<Exits>,
 }
@@ -75,7 +75,7 @@ pub(super) struct Instance {
 #[derive(Clone, Debug)]
 pub(super) struct Exits {
     pub(super) count: u32,
-    /// Of the last.
+    /// The status of the last exit.
     pub(super) status: ExitStatus,
     pub(super) output: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What the topics hold at the end of a run.
+//! Reads the topics' records at the end of a run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -113,7 +113,7 @@ pub(super) struct RunReport {
     pub(super) findings: Vec<Finding>,
     pub(super) totals: String,
     pub(super) faults: Vec<FaultReport>,
-    /// Of each instance.
+    /// One entry per instance.
     pub(super) activity: Vec<Activity>,
     pub(super) exits: Vec<(u16, Exits)>,
     /// Holds the instances' output and the brokers' recordings, unless the run passed.

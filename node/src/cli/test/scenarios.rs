@@ -22,10 +22,10 @@ const AUTO_COMMIT_TIME: Duration = Duration::from_secs(6);
 /// Just above the brokers' session timeout.
 const FENCING_TIME: Duration = Duration::from_millis(2500);
 
-/// What a fault did; `None` if its trigger never came.
+/// Describes a fault's effect; `None` if it was never triggered.
 type Detail = Option<String>;
 
-/// What the application has done so far, which decides the faults that apply to it.
+/// The application's observed behaviour, which decides the faults that apply.
 #[derive(Clone, Copy)]
 struct Profile {
     writes: bool,
@@ -204,7 +204,7 @@ impl Scenario<'_, '_> {
         2 * short_intervals > times.len()
     }
 
-    /// Kills the victim. What the faults hold is lost with it.
+    /// Kills the victim and discards the frames that the faults hold.
     fn kill(&mut self, holds: &[FaultId]) {
         self.run.kill(self.victim);
         holds

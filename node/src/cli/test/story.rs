@@ -1,4 +1,4 @@
-//! What happened to one record.
+//! Builds the history of one record for a violation report.
 
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ pub(super) struct Story {
 }
 
 impl Story {
-    /// Of a record that the application wrote.
+    /// Traces a record that the application wrote.
     pub(super) fn of_write(evidence: &Evidence<'_>, write: &Write) -> Self {
         let identity = evidence.history.identity();
         let is_same = |content: &Content| {
@@ -50,7 +50,7 @@ impl Story {
         story.with_fault(evidence)
     }
 
-    /// Of a record that the application should consume, or should not have.
+    /// Traces a record that the application should have consumed, or should not have.
     pub(super) fn of_record(evidence: &Evidence<'_>, (partition, offset): Position<'_>) -> Self {
         let id = evidence.logs[partition].records[&offset]
             .content
@@ -64,7 +64,7 @@ impl Story {
         )
     }
 
-    /// Of an input on its way to these topics. An id that --feed accepted may have no position.
+    /// Traces an input id to these topics. An id that --feed accepted may have no position.
     pub(super) fn of_id(
         evidence: &Evidence<'_>,
         id: Option<Id>,

@@ -348,7 +348,7 @@ fn write_described(
     Ok(all)
 }
 
-/// Writes what Kafka's own tool writes, so that scripts that read it still work.
+/// Uses the format of Kafka's tool, so that scripts can parse it.
 fn write_topic(
     out: &mut impl Write,
     topic_name: &TopicName,
@@ -441,7 +441,7 @@ async fn delete(args: &DeleteArgs) -> Result<bool, CommandError> {
     Ok(all)
 }
 
-/// Says why a broker refused; returns that it did not work.
+/// Prints a broker's error and returns `false`.
 fn refused(name: &TopicName, error: &ApiError) -> bool {
     if error.code == ErrorCode::RequestTimedOut {
         complain(format_args!(

@@ -23,7 +23,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) struct Pace {
     recorder: Arc<Recorder>,
     interval: Duration,
-    /// Those that are known to get one record per id.
+    /// The inputs that are known to get one record per id.
     inputs: Vec<Topics>,
     input_topics: Topics,
     start: Duration,
@@ -31,7 +31,7 @@ pub(super) struct Pace {
     fed: i64,
     /// The highest average since the start, in ids per `HORIZON`. It outlasts a stall, after which a batch must still fill up.
     capacity: i64,
-    /// When how many ids were finished.
+    /// Samples of the time and the number of finished ids.
     progress: VecDeque<(Duration, i64)>,
     /// The ids among the first `writes_seen` writes. They show progress between rare commits.
     written: BTreeSet<Id>,

@@ -31,7 +31,7 @@ pub(super) struct Finding {
     pub(super) cause: Cause,
     pub(super) summary: String,
     pub(super) count: usize,
-    /// What happened to the first affected record, and when that began.
+    /// The history of the first affected record, and its start time.
     pub(super) story: Vec<String>,
     pub(super) at: Option<Duration>,
 }
@@ -58,7 +58,7 @@ pub(super) struct Evidence<'a> {
     pub(super) accepted: &'a BTreeSet<Id>,
     pub(super) guarantee: Option<Guarantee>,
     pub(super) is_ordered: bool,
-    /// What the application has not consumed.
+    /// Describes the unconsumed input.
     pub(super) lag: Option<&'a str>,
     pub(super) hung: &'a [Finding],
 }
@@ -122,7 +122,7 @@ impl<'a> Evidence<'a> {
         }
     }
 
-    /// A hung instance, or else the lag, says more than the records that are missing because of it.
+    /// Reports a hung instance, or else the lag, in preference to the missing records that it causes.
     fn explain_stall(&self, findings: &mut Vec<Finding>) {
         let is_compared = self.guarantee.is_some() && !self.outputs.is_empty();
         let story = Vec::from_iter(self.lag.map(str::to_owned));
@@ -299,7 +299,7 @@ impl<'a> Evidence<'a> {
     }
 
     fn delivered_aborted_records(&self) -> Vec<Position<'a>> {
-        // A client can also ask for `read_committed` and not filter.
+        // A client can also request `read_committed` and not filter.
         let (mut delivered, output) = (Vec::new(), self.ids_in(&self.outputs.concat()));
         for (partition, consumption, log) in self.consumed() {
             let fetched = consumption.fetched(|fetch| !fetch.is_read_committed);

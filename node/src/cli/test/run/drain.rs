@@ -20,7 +20,7 @@ const QUIET_BEFORE_CHECK: Duration = Duration::from_secs(6);
 type Ends = BTreeMap<Arc<str>, BTreeMap<i32, i64>>;
 
 impl Run<'_> {
-    /// Returns what lags if the application did not finish in time.
+    /// Returns a description of the lag if the application did not finish in time.
     pub(super) async fn drain(&mut self, timeout: Duration) -> Result<Option<String>> {
         self.progress("waiting for the application to finish its input");
         if !self.args.workload.is_fed() {

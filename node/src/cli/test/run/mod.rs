@@ -34,7 +34,7 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// The wait for something that need not happen.
+/// The timeout for an event that may never occur.
 pub(super) const SHORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why the run cannot be judged.
@@ -50,7 +50,7 @@ pub(super) struct Run<'a> {
     pub(super) cluster: Cluster,
     directory: Directory,
     faults: Vec<FaultReport>,
-    /// When which instance exited without being killed.
+    /// The time and the instance of each exit that was not a kill.
     exits: Vec<(Duration, u16)>,
     /// The connections of the processes that ended since the last fault.
     ended: Vec<(u16, Weak<()>)>,
