@@ -1,4 +1,4 @@
-//! What a broker is told once, at its start.
+//! The configuration and identity that a broker starts with.
 
 use std::fmt;
 
@@ -14,7 +14,7 @@ use crate::{
 pub struct BrokerConfig {
     /// This node (`node.id`).
     pub node_id: NodeId,
-    /// Where connections are accepted, and what those who come there are told (`listeners`, `advertised.listeners`).
+    /// The listeners and their advertised addresses (`listeners`, `advertised.listeners`).
     pub listeners: Vec<Listener>,
     /// The voters of a new cluster (`controller.quorum.voters`). Empty on a node that joins through bootstrap servers.
     pub voters: Vec<Voter>,
@@ -43,7 +43,7 @@ impl fmt::Debug for BrokerConfig {
 }
 
 impl BrokerConfig {
-    /// Returns whether this node is the whole quorum: nobody else has a say in what its cluster is.
+    /// Returns whether this node is configured as the only voter of the controller quorum.
     #[must_use]
     pub fn is_alone(&self) -> bool {
         // Next to a voter list, a single bootstrap server is taken to be that voter.
@@ -62,7 +62,7 @@ impl BrokerConfig {
             .filter(|server| !server.is_empty())
     }
 
-    /// Returns whether this node is a broker, and not a controller alone: it has a listener for clients.
+    /// Returns whether this node has the broker role, that is, a listener for clients.
     #[must_use]
     pub fn is_broker(&self) -> bool {
         self.listeners
@@ -115,24 +115,21 @@ impl BrokerConfig {
     }
 }
 
-/// A listener.
-///
-/// It reaches clients and other brokers, or the controller quorum (`controller.listener.names`): which APIs it serves depends on
-/// that.
+/// A broker listener or a controller listener (`controller.listener.names`). The two kinds serve different APIs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Its name (`PLAINTEXT`).
     pub name: String,
-    /// The host that others are told to connect to.
+    /// The host from `advertised.listeners`.
     pub advertised_host: String,
-    /// The port that others are told to connect to; the driver fills in a port chosen by the system.
+    /// The port from `advertised.listeners`; the driver fills in an ephemeral port.
     pub advertised_port: u16,
-    /// Whom it serves.
+    /// Whether it serves the broker APIs or the controller APIs.
     pub kind: protocol::Listener,
 }
 
 impl Listener {
-    /// Returns whether the listener is one of the controller quorum.
+    /// Returns whether this is a controller listener.
     #[must_use]
     pub fn is_controller(&self) -> bool {
         self.kind == protocol::Listener::Controller
@@ -150,7 +147,7 @@ pub struct Voter {
     pub port: u16,
 }
 
-/// What the driver draws anew for each incarnation, so that the core needs no randomness of its own.
+/// The random values that the driver generates for each incarnation, so that the core stays deterministic.
 #[derive(Clone, Copy)]
 pub struct Identity {
     /// This incarnation of the process (KIP-631).

@@ -1,4 +1,4 @@
-//! What goes into a broker and what comes out.
+//! The inputs and outputs between the broker's state machine and its I/O driver.
 
 mod config;
 
@@ -13,21 +13,21 @@ use crate::{
     storage::{Completion, FileId, Frame, StorageFault, StorageOp},
 };
 
-/// Everything that can happen to a broker.
+/// An input from the driver to the broker.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// A client connected.
     Connected {
-        /// The driver's number for the connection.
+        /// The id that the driver assigned.
         connection: ConnectionId,
-        /// Where it comes from.
+        /// The client's address.
         peer: SocketAddr,
         /// Which listener accepted it, by position in [`BrokerConfig::listeners`].
         listener: u16,
     },
-    /// A connection asked for with [`Output::Dial`] is there: frames may be sent.
+    /// A connection requested with [`Output::Dial`] is established.
     Dialled {
-        /// The machine's number for the connection.
+        /// The id that the broker assigned.
         connection: ConnectionId,
     },
     /// One whole frame arrived, without its length prefix.
@@ -37,55 +37,55 @@ pub enum Input {
         /// Header and body.
         bytes: Bytes,
     },
-    /// The peer is gone, cannot be reached, or its stream is no longer a sequence of frames.
+    /// The peer disconnected, is unreachable, or broke the framing.
     Closed {
         /// The connection.
         connection: ConnectionId,
     },
-    /// The last bytes of all frames handed out so far for a connection reached the socket.
+    /// All frames sent so far on a connection have been written to the socket.
     Sent {
         /// The connection.
         connection: ConnectionId,
     },
-    /// A storage operation ended.
+    /// A storage operation completed.
     Storage(Completion),
-    /// Several ended, in this order, before the host had anything to hand out: what they make dirty shares a sync.
+    /// Several storage operations completed, in this order. Handling them together lets them share an fsync.
     StorageMany(Vec<Completion>),
-    /// Bytes of a file range that a frame promised could not be read; the connection was closed.
+    /// A file range of an outgoing frame could not be read; the connection was closed.
     RangeUnreadable {
         /// The file.
         file: FileId,
-        /// Why.
+        /// The I/O error.
         fault: StorageFault,
     },
     /// The deadline has passed.
     Timeout,
-    /// Stop in good order: answer what waits, flush, mark the shutdown as clean, then say [`Output::Stopped`].
+    /// Shut down cleanly: complete pending requests, flush, write the clean-shutdown marker, then emit [`Output::Stopped`].
     Stop,
 }
 
-/// Everything a broker wants done, in order.
+/// An action that the driver must perform, in order.
 #[derive(Clone, Debug)]
 pub enum Output {
     /// Send one frame.
     Send {
-        /// The connection; gone is fine.
+        /// The connection, which may have closed already.
         connection: ConnectionId,
         /// The frame with its length prefix.
         frame: Frame,
     },
-    /// Make a connection to another node. [`Input::Dialled`] or [`Input::Closed`] follows, unless it is closed before.
+    /// Connect to another node. [`Input::Dialled`] or [`Input::Closed`] follows, unless the broker closes the connection first.
     Dial {
-        /// The connection, by the machine's own number ([`ConnectionId::dialled`]).
+        /// The id that the broker assigned ([`ConnectionId::dialled`]).
         connection: ConnectionId,
         /// A name or an address.
         host: String,
         /// The port.
         port: u16,
-        /// The largest frame that may come, its length prefix not counted.
+        /// The size limit of incoming frames, without the length prefix.
         frame_bytes_max: usize,
     },
-    /// Close a connection after what was sent before; nothing comes of it any more.
+    /// Close a connection after its queued frames; no further input follows for it.
     Close {
         /// The connection.
         connection: ConnectionId,
@@ -95,12 +95,12 @@ pub enum Output {
         /// The connection.
         connection: ConnectionId,
     },
-    /// Read on.
+    /// Resume reading from a paused connection.
     ResumeReading {
         /// The connection.
         connection: ConnectionId,
     },
-    /// Hold so many connections from now on; those that are there stay.
+    /// Apply new connection limits; existing connections stay open.
     LimitConnections {
         /// `max.connections`.
         all: usize,
@@ -109,8 +109,8 @@ pub enum Output {
     },
     /// Perform a file operation and feed its completion back.
     Storage(StorageOp),
-    /// Something for people and checkers; carries no duty.
+    /// An event for logs and checkers; the driver may drop it.
     Event(Event),
-    /// The orderly stop asked for by [`Input::Stop`] is complete, or the broker cannot go on.
+    /// The shutdown requested by [`Input::Stop`] is complete, or the broker had a fatal error.
     Stopped,
 }

@@ -1,4 +1,4 @@
-//! Whole brokers that reach one another over links that only delay, each on a disk in memory.
+//! Tests a cluster of brokers on in-memory disks, over a network that only delays.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,7 +21,7 @@ use crate::{
 };
 
 const CLIENT: ConnectionId = ConnectionId(1);
-/// Whoever speaks to a node as replicas of the quorum do.
+/// The connection on which a test sends Raft requests.
 pub(super) const REPLICA: ConnectionId = ConnectionId(2);
 
 pub(super) struct Seated {
@@ -29,13 +29,13 @@ pub(super) struct Seated {
     pub(super) disk: Disk,
     pub(super) events: Vec<Event>,
     answers: VecDeque<Bytes>,
-    /// Whom each connection reaches: the other node and its number for it.
+    /// The remote node of each connection, and that node's id for it.
     links: BTreeMap<ConnectionId, (usize, ConnectionId)>,
     next_accepted: u64,
     incarnation: u8,
 }
 
-/// Something under way to a node.
+/// An input in transit to a node.
 struct Parcel {
     at: Instant,
     to: usize,
@@ -52,7 +52,7 @@ pub(super) struct Net {
 }
 
 const DELAY_MS: u64 = 1;
-/// More turns than this in one moment are a loop.
+/// More turns than this at one instant mean a livelock.
 const TURNS_MAX: usize = 10_000;
 
 fn node_id(at: usize) -> NodeId {
@@ -268,7 +268,7 @@ impl Net {
         Bytes::from(whole)
     }
 
-    /// Lets time pass until `done` or for so long; whether it was done.
+    /// Runs until `done`, for at most `millis`; returns whether it got there.
     pub(super) fn run(&mut self, millis: u64, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end = self.now.instant.plus_millis(millis);
         let (mut since, mut turns) = (self.now.instant, 0);
@@ -320,7 +320,7 @@ impl Net {
         }
     }
 
-    /// What each broker waits for, by the machine that does.
+    /// Returns each broker's deadlines, by component.
     fn deadlines(&self) -> Vec<[(&'static str, Option<Instant>); 4]> {
         let brokers = self.nodes.iter().filter_map(|node| node.broker.as_ref());
         let of = |broker: &Broker| {
@@ -363,7 +363,7 @@ impl Net {
         );
         assert!(
             self.run(30_000, |net| !net.nodes[at].answers.is_empty()),
-            "no answer"
+            "no response"
         );
         let answer = self.nodes[at].answers.pop_front().unwrap();
         decode_response::<R>(version, &answer).unwrap().1
@@ -413,7 +413,7 @@ impl Net {
         usize::try_from(partition.leader_id - 1).ok()
     }
 
-    /// Produces through whoever leads, as a client does that asks until it is answered.
+    /// Produces to the current leader, retrying as a client does.
     pub(super) fn produce(&mut self, asked: usize, topic: &str, value: &str) -> i64 {
         for _ in 0..200 {
             if let Some(leader) = self.leader(asked, topic)
@@ -459,7 +459,7 @@ fn cluster_goes_on_without_any_one_of_its_brokers() {
         assert_eq!(net.produce(0, "orders", "one"), 0);
         net.kill(victim);
         let asked = (victim + 1) % 3;
-        // A produce that was told to have timed out may be in the log all the same.
+        // A Produce that timed out may still be in the log.
         let second = net.produce(asked, "orders", "two");
         assert!(second >= 1, "without {victim}");
         net.start(victim);

@@ -1,4 +1,4 @@
-//! Configs that changed: handed to the driver, and named where they do nothing.
+//! Applies dynamic config changes, and warns of configs that have no effect.
 
 use super::{Broker, Output, Stage};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Broker {
-    /// Names what was set for a topic and does nothing; at a start that is no news.
+    /// Warns of topic configs that have no effect, except during startup.
     fn tell_of_idle_configs(&mut self, resource: &ConfigResource) {
         let Some(cluster) = self.cluster.as_deref() else {
             return;

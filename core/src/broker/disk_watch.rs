@@ -1,4 +1,4 @@
-//! Notices a disk that has stopped completing operations, and its return.
+//! Detects a stalled disk and its recovery.
 //!
 //! Only the oldest pending operation is timed, so a long queue on a slow disk raises no alarm. Time is counted in ticks, so a
 //! process that was paused has waited for one tick only.
@@ -21,7 +21,7 @@ const TIMEOUT: &str = "seedlog.disk.stall.timeout.ms";
 const TICKS: u64 = 8;
 /// The limit for one operation while other fsyncs complete: it may be the fsync of a large segment.
 const OVERTAKEN_TICKS: u64 = 4 * TICKS;
-/// A stalled disk has returned once, for this long, no operation has waited this long.
+/// A stalled disk has recovered once, for this long, no operation has waited this long.
 const RECOVERY_TICKS: u64 = TICKS / 2;
 
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl DiskWatch {
         self.oldest.take_if(|oldest| *oldest == seq);
     }
 
-    /// Returns the event of a change.
+    /// Returns an event if the disk has stalled or recovered.
     fn on_timeout(&mut self, now: Instant) -> Option<Event> {
         self.next_tick.take_if(|due| *due <= now)?;
         let oldest = self.pending.front().map(|(seq, _)| *seq);

@@ -1,4 +1,4 @@
-//! Small requests that ask for much.
+//! Small requests that could cause much work or a large response.
 
 use super::tests::{Disk, Host, produce_request};
 use crate::{

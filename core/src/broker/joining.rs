@@ -1,4 +1,4 @@
-//! From a known identity to a registered broker that serves: metadata log, quorum, registration, partitions.
+//! The second half of startup: replays the metadata log, registers the broker and starts its partitions.
 
 use rand_chacha::rand_core::Rng;
 
@@ -16,8 +16,8 @@ use crate::{
 };
 
 impl Broker {
-    /// Starts the metadata log; `is_new` says that the identity is written nowhere yet. `cluster_data` names an entry of the
-    /// log directory that shows it has been part of a cluster.
+    /// Opens the metadata log. `is_new` means that the identity is not on disk yet. `cluster_data` names an entry of the log
+    /// directory that shows it has been part of a cluster.
     pub(super) fn join(
         &mut self,
         meta: &MetaProperties,
@@ -57,7 +57,7 @@ impl Broker {
         }
     }
 
-    /// Applies what the quorum has committed, and hands out the answers that rest on it.
+    /// Applies committed metadata, and sends the responses that waited for it.
     pub(super) fn settle_cluster(&mut self) -> bool {
         let mut busy = false;
         while let Some(event) = self
@@ -130,7 +130,7 @@ impl Broker {
         busy
     }
 
-    /// The registration is committed and read, so this start can no longer be rejected.
+    /// The registration is committed and replayed, so this start can no longer be rejected.
     fn on_registered(&mut self) {
         if !matches!(self.stage, Stage::Joining) {
             return;
@@ -147,7 +147,7 @@ impl Broker {
         }
     }
 
-    /// Takes up all partitions. From here on every assignment is one of this incarnation.
+    /// Starts all assigned partitions. Every later assignment belongs to this incarnation.
     pub(super) fn start_partitions(&mut self, is_unfenced: bool) {
         self.stage = Stage::Registered;
         self.refresh_settings();
@@ -160,7 +160,6 @@ impl Broker {
         }
     }
 
-    /// This broker may lead and be in sync: it serves.
     fn on_unfenced(&mut self) {
         if let Stage::Unmarking { is_unfenced, .. } = &mut self.stage {
             *is_unfenced = true;

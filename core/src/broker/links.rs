@@ -1,4 +1,4 @@
-//! Links to other nodes: which call an answer belongs to, and who is reachable where.
+//! Outgoing connections to other nodes: resolves addresses and routes each response to its caller.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,18 +18,18 @@ use crate::{
     time::Instant,
 };
 
-/// Who made a call.
+/// The component that sent a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     /// The replica of the metadata log.
     Replica(raft::CallId, Asked),
-    /// Somebody who wants something of the active controller.
+    /// A request to the active controller.
     Errand(ErrandId),
-    /// The fetcher of the leader that is called.
+    /// A replica fetcher.
     Fetcher(LeaderCall),
 }
 
-/// The links, and the calls that are not answered.
+/// The outgoing connections and their in-flight requests.
 #[derive(Debug)]
 pub(super) struct Links {
     peers: Peers,
@@ -50,7 +50,6 @@ impl Links {
         }
     }
 
-    /// Calls a node.
     pub(super) fn call(
         &mut self,
         now: Instant,
@@ -64,7 +63,6 @@ impl Links {
         self.peers.call(now, node, lane, id, call);
     }
 
-    /// Says how to reach a node on a lane.
     pub(super) fn set_address(
         &mut self,
         now: Instant,
@@ -80,7 +78,7 @@ impl Links {
         self.peers.is_up(node, lane)
     }
 
-    /// Returns who made the next call that has ended, whom it went to, and how it ended.
+    /// Returns the caller, destination and outcome of the next completed request.
     fn poll_answer(&mut self) -> Option<(Caller, NodeId, Result<Bytes, CallError>)> {
         loop {
             let Answer { id, node, outcome } = self.peers.poll_answer()?;
@@ -266,7 +264,7 @@ impl Broker {
         busy
     }
 
-    /// Takes what came over links, and hands out what is to go over them.
+    /// Dispatches received responses and emits outgoing frames.
     pub(super) fn settle_links(&mut self) -> bool {
         let mut busy = false;
         while let Some((caller, node, outcome)) = self.links.poll_answer() {

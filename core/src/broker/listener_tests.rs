@@ -1,4 +1,4 @@
-//! What each kind of listener serves.
+//! Tests which APIs broker listeners and controller listeners serve.
 
 use super::tests::{CLIENT, CONTROLLER, Disk, Host};
 use crate::{
@@ -220,7 +220,7 @@ fn observer_reads_the_metadata_log_on_the_listener_of_the_quorum() {
         (ErrorCode::None, Some(NodeId(1)))
     );
     let ReplyBody::Fetch(fetched) = reply.body else {
-        panic!("a fetch is answered as one");
+        panic!("expected a Fetch response");
     };
     assert_eq!(fetched.high_watermark, Some(end));
     let FetchNews::Records(records) = fetched.news else {
@@ -252,7 +252,7 @@ fn controller_answers_what_a_broker_sends_on_for_a_client() {
     let envelope = seal(request.slice(4..));
     let answer = host.ask_on(CONTROLLER, 0, &envelope).unwrap();
     let Answered::Frame(frame) = forwarding::open_answer(77, &answer) else {
-        panic!("an answer for the client");
+        panic!("a response for the client");
     };
     let (_, described) = decode_response::<DescribeQuorumRequestData>(2, &frame).unwrap();
     assert_eq!(described.topics[0].partitions[0].leader_id, 1);
@@ -275,7 +275,7 @@ fn topic_is_created_for_a_client_whose_request_was_sent_on() {
     let envelope = forwarding::seal(request.slice(4..), &Principal::anonymous(), client).unwrap();
     let answer = host.ask_on(CONTROLLER, 0, &envelope).unwrap();
     let Answered::Frame(frame) = forwarding::open_answer(77, &answer) else {
-        panic!("an answer for the client");
+        panic!("a response for the client");
     };
     let (_, created) = decode_response::<CreateTopicsRequestData>(7, &frame).unwrap();
     assert_eq!(created.topics[0].error_code, 0);

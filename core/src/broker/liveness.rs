@@ -1,7 +1,7 @@
-//! Fast failover: which processes this node watches, and what follows from their death.
+//! Fast failover: chooses the nodes that the failure detector watches, and acts on their failure.
 //!
-//! Every node watches the quorum leader. Every voter also watches the unfenced brokers, so that a new active controller
-//! already knows which of them died with its predecessor.
+//! Every node watches the quorum leader. Every voter also watches the unfenced brokers, so that a new active controller already
+//! knows which of them died with its predecessor.
 
 use std::collections::BTreeMap;
 

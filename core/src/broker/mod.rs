@@ -1,24 +1,24 @@
-//! The outer machine: takes inputs, routes them to the machine that decides, and hands out outputs in order.
+//! A node's top-level state machine: routes inputs to its components and emits their outputs in order.
 //!
-//! # Life
+//! # Lifecycle
 //!
-//! | stage | what happens | leads on |
+//! | stage | work | ends when |
 //! | --- | --- | --- |
-//! | reading | the log directory says whose it is and how it was left | all small files read |
+//! | reading | the identity, checkpoints and clean-shutdown marker are read | all are read |
 //! | replaying | after an unclean shutdown, the journal's records are written to their segments | durable |
 //! | repairing | a corrupt identity is restored, or a corrupt metadata log set aside | durable: back to reading |
-//! | identifying | a new directory gets its `meta.properties`, unless this node is alone | durable |
-//! | joining | metadata log recovered, or founded with the identity, quorum elected, broker registered | registration committed and read here |
+//! | identifying | a new directory gets its `meta.properties`, unless this node is the only voter | durable |
+//! | joining | metadata log recovered or bootstrapped, quorum leader elected, broker registered | registration replayed here |
 //! | unmarking | the clean-shutdown marker is removed, if there is one | durable |
-//! | registered | partitions are taken up | unfenced: [`Event::Ready`] |
+//! | registered | partitions start | unfenced: [`Event::Ready`] |
 //! | running | requests are served | [`Input::Stop`] |
-//! | stopping | waiting requests answered, logs closed and flushed, checkpoints and clean marker written | [`Output::Stopped`] |
-//! | failed | nothing any more | |
+//! | stopping | requests completed, logs closed and flushed, checkpoints and marker written | [`Output::Stopped`] |
+//! | failed | none | |
 //!
-//! # The host
+//! # The driver
 //!
-//! After every [`Broker::handle`] the host takes all outputs. It may delay or fail storage as it likes: what must wait, waits in
-//! here. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
+//! After every [`Broker::handle`] the driver takes all outputs. It may delay or fail any storage operation, since the broker
+//! itself holds back dependent work. It calls `handle` with [`Input::Timeout`] at [`Broker::deadline`] or later.
 
 mod configs;
 mod coordinating;
@@ -66,7 +66,7 @@ use crate::{
 /// The owner of the metadata log's storage operations; the replica manager owns the rest.
 const RAFT: Owner = Owner(1);
 
-/// One broker: every decision of one node.
+/// The deterministic state machine of one node. It performs no I/O.
 #[derive(Debug)]
 pub struct Broker {
     config: BrokerConfig,
@@ -86,11 +86,11 @@ pub struct Broker {
     frontend: Frontend,
     replicas: ReplicaManager,
     coordinators: Coordinators,
-    /// Whether consumers are sent to replicas near them.
+    /// Whether consumers may fetch from a follower in their rack.
     reads_near: bool,
-    /// The limits that the driver has.
+    /// The limits last sent to the driver.
     connection_limits: Option<crate::config::ConnectionLimits>,
-    /// The topic whose configs changed last, and those of them that do nothing.
+    /// The topic whose configs changed last, and those of them that have no effect.
     idle_configs: (String, Vec<&'static str>),
 }
 
@@ -112,9 +112,9 @@ enum Stage {
 }
 
 impl Broker {
-    /// Makes a broker; its first outputs read the log directory.
+    /// Creates a broker; its first outputs read the log directory.
     ///
-    /// Settings that are refused make a broker that says so in [`Event::Fatal`] and stops.
+    /// With invalid settings it emits [`Event::Fatal`] and stops.
     #[must_use]
     pub fn new(config: BrokerConfig, identity: Identity, now: Now) -> Self {
         let root = FilePath::root(LogDirId(0));
@@ -175,7 +175,7 @@ impl Broker {
         broker
     }
 
-    /// Takes one input. What follows from it is in the outputs; nothing is half-handled.
+    /// Handles one input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: Input) {
         self.now = now;
         if matches!(self.stage, Stage::Failed) {
@@ -234,19 +234,19 @@ impl Broker {
         self.frontend.produce_bytes()
     }
 
-    /// Returns what white-box checkers may see.
+    /// Returns a snapshot of internal state for white-box checkers.
     #[must_use]
     pub fn probe(&self) -> Probe {
         probe::take(self)
     }
 
-    /// Hashes what decides the broker's future behaviour, as far as checkers compare it.
+    /// Hashes the probe and the committed metadata, for checkers to compare.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
         probe::hash(self)
     }
 
-    /// Gives up: says why, once, and does nothing any more.
+    /// Emits a fatal error, once, and stops all work.
     fn fail(&mut self, message: String) {
         if matches!(self.stage, Stage::Failed) {
             return;

@@ -1,4 +1,4 @@
-//! Requests while logs are still being opened, and connections that ask more than they take.
+//! Requests while logs are still opening, and clients that send faster than they read.
 
 use super::{
     Input,
@@ -18,7 +18,7 @@ use crate::{
 
 const OTHER: ConnectionId = ConnectionId(3);
 
-/// A broker whose topics "a" and "b" hold a record each, in logs that nobody has opened since the start.
+/// A restarted broker whose topics "a" and "b" hold a record each, in logs that are not open yet.
 fn restarted() -> Host {
     let mut host = Host::start(Disk::default(), 1, &[]);
     for topic in ["a", "b"] {
@@ -137,7 +137,7 @@ fn session_that_named_a_topic_before_it_was_there_reads_it_once_it_is() {
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
         codes.extend(partitions.map(|partition| partition.error_code));
     }
-    // Offset 1 of an empty log: it was looked at.
+    // OFFSET_OUT_OF_RANGE shows that the empty log was opened.
     assert_eq!(codes.last(), Some(&1), "{codes:?}");
 }
 
@@ -175,7 +175,7 @@ fn log_that_was_closed_for_a_stop_takes_nothing_that_comes_late() {
     host.handle(Input::Stop);
     host.wait(10_000);
     host.release_reads();
-    let answer = host.sent.pop_front().expect("an answer");
+    let answer = host.sent.pop_front().expect("a response");
     let (_, answer) = decode_response::<ProduceRequestData>(9, &answer.slice(4..)).unwrap();
     let taken = answer.responses[0].partition_responses[0].error_code == 0;
     let mut host = Host::start(host.kill(), 3, &[]);
@@ -198,7 +198,7 @@ fn config_that_does_nothing_is_named_when_it_is_set() {
 
 #[test]
 fn cluster_id_that_somebody_else_wrote_is_kept_to_the_letter() {
-    // The last letter has bits that no id needs.
+    // The last base64 digit has unused bits set.
     let text = "version=1\nnode.id=1\ncluster.id=MkU3OEVBNTcwNTJENDM2Qk\ndirectory.id=u8K8Zwj-6lyMeZW4dkhkFg\n";
     let mut disk = Disk::default();
     disk.files

@@ -1,4 +1,4 @@
-//! What white-box checkers may read: a small, versioned picture, never private fields.
+//! A small, versioned snapshot of broker state, so that white-box checkers need no private fields.
 
 use super::Broker;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     replication::{FlushRule, Leadership, Partition, PartitionState},
 };
 
-/// Version of the picture; a field that changes its meaning raises it.
+/// The snapshot's version, bumped when a field changes its meaning.
 pub const PROBE_VERSION: u16 = 1;
 
 /// A broker at one moment.
@@ -20,11 +20,11 @@ pub struct Probe {
     pub ready: bool,
     /// The controller quorum as this node knows it.
     pub quorum: QuorumProbe,
-    /// Up to where this node counts the copy of each voter of the quorum that it leads; nothing where it does not lead.
+    /// The replicated end offset of each voter; empty unless this node leads the quorum.
     pub voter_ends: Vec<(NodeId, Offset)>,
     /// Every partition, by name.
     pub partitions: Vec<PartitionProbe>,
-    /// Requests that were taken and not yet answered.
+    /// The number of requests that await a response.
     pub unanswered: usize,
 }
 
@@ -45,9 +45,9 @@ pub struct QuorumProbe {
     pub leader: Option<NodeId>,
     /// The epoch of the durable vote.
     pub voted_epoch: Epoch,
-    /// Whom the durable vote is for.
+    /// The candidate of the durable vote.
     pub voted: Option<NodeId>,
-    /// One past what the latest durable snapshot of the metadata holds.
+    /// The end offset of the latest durable metadata snapshot.
     pub snapshot: Option<Offset>,
 }
 
@@ -58,13 +58,13 @@ pub struct PartitionProbe {
     pub name: TopicPartition,
     /// Its topic's id.
     pub topic_id: Uuid,
-    /// When a copy counts.
+    /// The flush policy.
     pub rule: FlushRule,
-    /// How far it is from being served.
+    /// The state of the log.
     pub state: PartitionState,
-    /// Whether the log is being cut: its fields do not fit together before that is done.
+    /// Whether a truncation is in progress; the offsets are inconsistent until it completes.
     pub is_cutting: bool,
-    /// First offset.
+    /// The log start offset.
     pub start: Offset,
     /// One past the last assigned offset.
     pub end: Offset,
@@ -84,11 +84,11 @@ pub struct PartitionProbe {
     pub partition_epoch: i32,
     /// The in-sync replicas of that partition epoch.
     pub isr: Vec<NodeId>,
-    /// Whom the leader waits for: the in-sync replicas and those that a change in flight would add; empty where it does not lead.
+    /// The ISR plus the replicas that a pending AlterPartition would add; empty unless this broker leads.
     pub maximal_isr: Vec<NodeId>,
-    /// Whether a leader's change of the in-sync replicas is in flight.
+    /// Whether an AlterPartition is in flight.
     pub is_isr_changing: bool,
-    /// Up to where the leader counts the copy of each follower that has fetched in its epoch; nothing where it does not lead.
+    /// The replicated end offset of each follower that has fetched in this epoch; empty unless this broker leads.
     pub follower_ends: Vec<(NodeId, Offset)>,
     /// The leader-epoch cache: each epoch with its first offset.
     pub epochs: Vec<(Epoch, Offset)>,

@@ -1,4 +1,4 @@
-//! What whole brokers say of the quorum, each to those who ask it.
+//! DescribeQuorum, leader discovery, and brokers without a controller.
 
 use std::{collections::BTreeSet, time::Duration};
 

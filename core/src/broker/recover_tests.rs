@@ -406,7 +406,7 @@ fn controller_lost_between_the_steps_of_its_disk_replacement_can_be_removed() {
 #[test]
 fn first_identity_and_vote_are_written_again_after_their_fsync_failed() {
     for name in [META_PROPERTIES, "__cluster_metadata-0/quorum-state"] {
-        // What the first start leaves in the page cache. A harmless edit tags content that never reaches the disk.
+        // The page cache after the first start. A harmless edit tags content that never reaches the disk.
         let mut disk = Host::start(Disk::default(), 1, &[]).disk;
         disk.files.retain(|path, _| {
             path == META_PROPERTIES || path.contains('/') && !path.ends_with("synced-mark")

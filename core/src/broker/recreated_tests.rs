@@ -1,4 +1,4 @@
-//! Topics that are deleted, and created anew under their names, while a broker's disk knows nothing of it yet.
+//! Topics that are deleted and recreated under the same name before the deletion reaches a broker's disk.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ use crate::{
     time::{Instant, Now, Timestamp},
 };
 
-/// A broker on a disk that knows what a power loss takes.
+/// A broker on a disk that simulates power loss.
 pub(super) struct Machine {
     broker: Broker,
     pub(super) disk: Disk,
@@ -126,7 +126,7 @@ impl Machine {
             connection: CLIENT,
             bytes: frame.slice(4..),
         });
-        let answer = self.sent.pop_front().expect("an answer");
+        let answer = self.sent.pop_front().expect("a response");
         decode_response::<R>(version, &answer.slice(4..)).unwrap().1
     }
 
@@ -200,7 +200,7 @@ impl Machine {
         (found, partition.high_watermark)
     }
 
-    /// Returns the folders under the topic's name, those put aside among them.
+    /// Returns the topic's directories, including stray ones.
     fn folders(&self) -> Vec<String> {
         let names = self.disk.names(&FilePath::root(LogDirId(0)));
         let own = |name: &String| name.starts_with("orders-0");
@@ -219,7 +219,7 @@ impl Machine {
     }
 }
 
-/// A topic with three records that every checkpoint knows, whose log start moved, and whose broker then stops hearing from its disk.
+/// A topic with three checkpointed records and an advanced log start offset, on a disk that then stalls.
 fn with_old_topic() -> Machine {
     let mut machine = Machine::start(Disk::new(), 1, u64::MAX);
     machine.create();
@@ -240,7 +240,7 @@ fn with_old_topic() -> Machine {
     machine
 }
 
-/// What must hold once a broker has started on what was left: the topic is there and new, and of the old one nothing is lost or mixed in.
+/// Starts a broker on `disk`, and checks that the new topic exists and that the old one's data is neither lost nor mixed in.
 fn check(disk: Disk, what: &str) {
     let mut machine = Machine::start(disk, 3, u64::MAX);
     machine.wait(1);
@@ -255,7 +255,7 @@ fn check(disk: Disk, what: &str) {
         assert!(text.contains(value), "{what}: {value}");
     }
     assert_eq!(machine.produce("new-1"), (0, 0), "{what}");
-    // No checkpoint of the old topic speaks for the new one.
+    // The old topic's checkpoints must not apply to the new one.
     let mut machine = Machine::start(machine.lose_power(Keep::None), 4, u64::MAX);
     assert_eq!(machine.read(), (vec!["new-1".to_owned()], 1), "{what}");
     assert_eq!(machine.produce("new-2"), (0, 1), "{what}");
@@ -329,7 +329,7 @@ fn deletion_that_got_as_far_as_the_folder_leaves_no_mark_to_the_new_topic() {
     let mut machine = with_old_topic();
     machine.delete();
     machine.create();
-    // The folder is renamed and that is durable; the checkpoints were not rewritten.
+    // The directory's rename is durable; the checkpoints were not rewritten.
     let from = FilePath::root(LogDirId(0)).join("orders-0");
     let rename = crate::storage::FileOp::Rename {
         to: FilePath::root(LogDirId(0)).join("orders-0.00-stray"),
@@ -339,8 +339,7 @@ fn deletion_that_got_as_far_as_the_folder_leaves_no_mark_to_the_new_topic() {
     check(machine.lose_power(Keep::All), "checkpoints alone are left");
 }
 
-/// Asks for what lies from an offset on, in a session, and names the topic by id; returns the session, and each partition's error code
-/// with the size of its records.
+/// Fetches by topic id in a session; returns the session id, and each partition's error code and record bytes.
 fn fetch_by_id(
     machine: &mut Machine,
     (session_id, session_epoch): (i32, i32),
@@ -401,14 +400,14 @@ fn clients_that_still_name_a_deleted_topic_by_its_id_are_told_so_and_others_get_
     let new = machine.create();
     assert_ne!(old, new);
     assert_eq!(produce_by_id(&mut machine, old, "old-2"), (unknown, -1));
-    // A session goes on: it tells of what it was asked for, until the client forgets it.
+    // The session keeps reporting the partition until the client removes it.
     let (_, told) = fetch_by_id(&mut machine, (session, 1), &[], &[]);
     assert_eq!(told, [(old, unknown, 0)]);
     assert_eq!(produce_by_id(&mut machine, new, "new-1"), (0, 0));
     let (_, told) = fetch_by_id(&mut machine, (session, 2), &[new], &[old]);
     assert_eq!((told.len(), told[0].0, told[0].1), (1, new, 0));
     assert!(told[0].2 > 0);
-    // Older clients know names alone.
+    // Older clients address topics by name only.
     assert_eq!(machine.produce("new-2"), (0, 1));
     assert_eq!(
         machine.read(),

@@ -1,4 +1,4 @@
-//! A leader and a follower that is played by the test: what fetches prove, and what waits for them.
+//! Tests a leader against a scripted follower: fetch offsets, and the requests that wait for them.
 
 use bytes::Bytes;
 
@@ -35,7 +35,7 @@ fn text(text: &str) -> KafkaString {
     KafkaString::from(text.to_owned())
 }
 
-/// A broker that leads `orders`, and what its follower is known by.
+/// A broker that leads `orders`, and its follower's identity.
 pub(super) struct Pair {
     pub(super) host: Host,
     topic_id: KafkaUuid,
@@ -77,7 +77,6 @@ impl Pair {
         }
     }
 
-    /// Fetches as the follower does.
     pub(super) fn fetch(&mut self, partition: FetchPartition) -> PartitionData {
         self.fetch_in(self.epoch, partition)
     }
@@ -104,7 +103,7 @@ impl Pair {
         self.begin(FOLLOWER, FETCH, 500, &request);
         let answer = self
             .take::<FetchRequestData>(FETCH, 500)
-            .expect("an answer");
+            .expect("a response");
         answer.responses[0].partitions[0].clone()
     }
 
@@ -122,7 +121,6 @@ impl Pair {
         });
     }
 
-    /// Takes the answer to a request, if it was sent.
     pub(super) fn take<R: ClientRequest>(
         &mut self,
         version: i16,
@@ -209,7 +207,7 @@ fn acks_of_all_wait_for_the_fetch_that_proves_the_follower_s_copy() {
     assert!(pair.take::<ProduceRequestData>(9, 700).is_none());
     let second = pair.fetch(at(1));
     assert_eq!((second.high_watermark, records(&second)), (1, 0));
-    let answer = pair.take::<ProduceRequestData>(9, 700).expect("an answer");
+    let answer = pair.take::<ProduceRequestData>(9, 700).expect("a response");
     let partition = &answer.responses[0].partition_responses[0];
     assert_eq!((partition.error_code, partition.base_offset), (0, 0));
 }
@@ -252,7 +250,7 @@ fn leader_epochs_are_compared_and_diverging_logs_told_where_to_cut() {
     let parts_at = &answer.diverging_epoch;
     assert_eq!((parts_at.epoch, parts_at.end_offset), (0, 1));
     assert_eq!((answer.error_code, records(&answer)), (0, 0));
-    // No log of a leader holds an epoch after the leader's own (as in Kafka).
+    // A leader's log holds no epoch above its current one, as in Kafka.
     let from_the_future = FetchPartition {
         last_fetched_epoch: 3,
         ..at(1)
@@ -292,7 +290,7 @@ fn deletion_is_told_when_the_follower_has_deleted_too() {
     });
     let answer = pair
         .take::<DeleteRecordsRequestData>(2, 800)
-        .expect("an answer");
+        .expect("a response");
     let partition = &answer.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.low_watermark), (0, 2));
 }
@@ -303,7 +301,7 @@ fn clients_are_served_while_a_stopping_broker_hands_over() {
     let mut pair = Pair::new();
     pair.host.produce("orders", 1, &["a"]);
     pair.host.handle(Input::Stop);
-    // The other broker has not heard of it yet.
+    // The other broker has not replayed the change yet.
     let answer = pair.host.ask(12, &MetadataRequestData::default());
     assert_eq!(answer.topics.len(), 1);
 }

@@ -1,4 +1,4 @@
-//! Inputs to machines, and what machines say to one another.
+//! Routes inputs to the broker's components, and messages between them.
 
 use super::{Broker, Input, LOG_DIR, RAFT, Stage};
 use crate::{
@@ -85,7 +85,7 @@ impl Broker {
         }
     }
 
-    /// A failed sync, or a device that fails: which bytes are durable is unknown from now on.
+    /// After a failed fsync or a device error it is unknown which bytes are durable.
     fn give_up_log_dir(&mut self, path: crate::storage::FilePath, fault: StorageFault) {
         let message = format!(
             "the log directory failed ({path}: {fault}); writes since the last fsync may be lost, but none of them was \
@@ -172,7 +172,7 @@ impl Broker {
         }
     }
 
-    /// Carries what other replicas of the metadata log ask to this node's, and its answers back.
+    /// Passes incoming Raft requests to the local replica, and its responses back.
     pub(super) fn settle_peers(&mut self) -> bool {
         let Some(cluster) = self.cluster.as_deref_mut() else {
             return false;
@@ -194,7 +194,7 @@ impl Broker {
         busy
     }
 
-    /// Starts requests that may start: those of the quorum once its log is being read, those of clients when this broker serves.
+    /// Runs queued requests: quorum requests once the metadata log is loading, client requests once the broker is serving.
     pub(super) fn run_requests(&mut self) -> bool {
         let may_run = [
             (Listener::Controller, self.cluster.is_some()),

@@ -1,4 +1,4 @@
-//! Fetch sessions, and what is asked about epochs, through a whole broker.
+//! Fetch sessions and OffsetForLeaderEpoch, through a whole broker.
 
 use bytes::Bytes;
 
@@ -54,7 +54,7 @@ fn request((session_id, session_epoch): (i32, i32), topics: Vec<FetchTopic>) -> 
     }
 }
 
-/// The error of the whole, and of each partition its offset range: high watermark and records.
+/// Returns the top-level error code, and each partition's high watermark and amount of records.
 fn told(answer: &FetchResponseData) -> (i16, Vec<(i64, usize)>) {
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
     let of = |records: &Option<Bytes>| records.as_ref().map_or(0, Bytes::len);
@@ -87,7 +87,7 @@ fn session_tells_only_what_is_new() {
     assert_eq!(
         told(&moved),
         (0, vec![]),
-        "no records, and no news of the log"
+        "no records and no changed offsets"
     );
 }
 
@@ -161,7 +161,7 @@ fn records_that_found_no_room_come_with_the_next_answer() {
 #[test]
 fn news_that_comes_while_the_disk_is_read_is_told_with_the_next_answer() {
     let mut host = host();
-    // More than the end of a log, which is known as soon as it is open.
+    // The log must be longer than the tail that is cached when it opens.
     host.create_with("bills", &[("internal.segment.bytes", "4096")]);
     let long = "a".repeat(3_000);
     for _ in 0..4 {
@@ -174,7 +174,7 @@ fn news_that_comes_while_the_disk_is_read_is_told_with_the_next_answer() {
         peer,
         listener: 0,
     });
-    // Both logs are open after this, and the first record of one is on the disk alone.
+    // Both logs are open after this, and the first record of one is only on disk.
     host.produce("bills", -1, &["b"]);
     host.produce("orders", -1, &["a"]);
     host.hold_reads();
@@ -186,9 +186,9 @@ fn news_that_comes_while_the_disk_is_read_is_told_with_the_next_answer() {
     });
     assert!(host.sent.is_empty(), "it waits for the disk");
     let produce = produce_request("orders", -1, &["b"]);
-    host.ask_on(PRODUCER, 9, &produce).expect("an answer");
+    host.ask_on(PRODUCER, 9, &produce).expect("a response");
     assert!(host.release_reads() > 0);
-    let answer = host.sent.pop_front().expect("an answer");
+    let answer = host.sent.pop_front().expect("a response");
     let (_, first) = decode_response::<FetchRequestData>(VERSION, &answer.slice(4..)).unwrap();
     assert_eq!(told(&first).1[0].1, 0, "nothing was there when it was read");
     let moved = wanting_of("bills", &[5]);
@@ -223,7 +223,7 @@ fn long_poll_of_a_session_is_answered_when_one_of_its_partitions_has_more() {
         connection: PRODUCER,
         bytes: produce.slice(4..),
     });
-    let answer = host.sent.pop_front().expect("an answer");
+    let answer = host.sent.pop_front().expect("a response");
     let (_, answer) = decode_response::<FetchRequestData>(VERSION, &answer.slice(4..)).unwrap();
     assert_eq!(told(&answer).1[0].0, 1);
     let frame = FetchRequestData {
@@ -283,7 +283,7 @@ fn end_of_an_epoch_is_told_to_whoever_knows_the_leaders() {
     };
     assert_eq!(ask(&mut host, "orders", (0, 0)), (0, 0, 2));
     assert_eq!(ask(&mut host, "orders", (-1, 0)), (0, 0, 2));
-    // Below what stands for none there are only epochs that are over.
+    // An epoch below -1 is treated as stale.
     let fenced = ErrorCode::FencedLeaderEpoch.code();
     assert_eq!(ask(&mut host, "orders", (-2, 0)), (fenced, -1, -1));
     let unknown = ErrorCode::UnknownLeaderEpoch.code();

@@ -1,4 +1,4 @@
-//! From an unread directory to a known identity.
+//! The first half of startup: reads the log directory, replays the journal and establishes the node's identity.
 
 use std::mem::take;
 
@@ -15,7 +15,7 @@ use crate::{
     storage::{Completion, DirEntry, EntryKind, FilePath, LogDirId, StorageQueue},
 };
 
-/// A replay, and what the start continues with.
+/// A journal replay, and the state with which startup continues.
 #[derive(Debug)]
 pub(super) struct Replaying {
     replay: JournalReplay,
@@ -115,10 +115,10 @@ impl Broker {
         }
     }
 
-    /// Gives a new directory its identity. Others may hear of this node before it has promised anything, so theirs must be durable
-    /// first; a node that is alone writes it beside all else that founds its cluster.
+    /// Creates the identity of a new log directory. It must be durable before any peer sees it. A single voter instead writes it
+    /// concurrently with the other bootstrap files.
     fn identify(&mut self) {
-        // With other voters the first leader names the cluster; this node learns its name from the log.
+        // With other voters, the first leader chooses the cluster id and this node reads it from the metadata log.
         let cluster_id = self
             .config
             .is_alone()
@@ -136,7 +136,7 @@ impl Broker {
         self.replicas.logs().write_identity(&mut self.storage);
     }
 
-    /// The identity is durable: of a new directory, or of one whose cluster has a name now.
+    /// `meta.properties` is durable: either new, or updated with the cluster id.
     pub(super) fn on_identified(&mut self) {
         let now = self.now;
         match (&mut self.cluster, self.replicas.logs().identity().cloned()) {

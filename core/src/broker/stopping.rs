@@ -1,4 +1,5 @@
-//! The orderly stop: leaderships to others, then answers, then logs, then checkpoints, then the clean marker, each durable before the next.
+//! Controlled shutdown: moves leaderships, completes requests, closes logs, then writes checkpoints and the clean-shutdown marker.
+//! Each step is durable before the next.
 
 use std::collections::BTreeSet;
 
@@ -7,47 +8,42 @@ use crate::{event::Event, replication::SlotId, time::Instant};
 
 /// How long the controller may take to move leaderships to other brokers.
 const HANDING_MS_MAX: u64 = 15_000;
-/// How long a stop waits for a controller where there is none: whoever stops containers kills them after ten seconds. An election
-/// takes a second or two, and what is handed over then little more.
+/// How long shutdown waits for a controller to be elected. Container runtimes kill after ten seconds; an election takes one or
+/// two, and the handover little more.
 const LEADERLESS_MS_MAX: u64 = 5_000;
-/// How long requests that wait for storage may hold up a stop.
+/// How long requests that wait for storage may delay shutdown.
 const ANSWERS_MS_MAX: u64 = 5_000;
 /// How many logs start to close in one turn.
 const CLOSING_BATCH: usize = 512;
-/// How long a batch of logs may take to close: a disk that is full or failing must not hold up a stop for ever.
+/// How long a batch of logs may take to close: a full or failing disk must not block shutdown forever.
 const CLOSING_MS_MAX: u64 = 10_000;
 
-/// How far the stop is.
 #[derive(Debug)]
 pub(super) enum Stopping {
     /// The controller moves this broker's leaderships to others; requests are served as before.
     Handing {
-        /// When the stop began.
         since: Instant,
-        /// After this, what is still led here has no leader for a while.
+        /// After this, shutdown continues and the partitions still led here are leaderless for a while.
         until: Instant,
     },
-    /// Requests that were taken are answered.
+    /// Pending requests complete.
     Answering {
-        /// After this, what is still open is dropped.
+        /// After this, the remaining requests are dropped.
         until: Instant,
     },
     /// Logs write their indexes and flush.
     Closing {
         /// Logs that have not started to close.
         waiting: BTreeSet<SlotId>,
-        /// Logs that are closing.
         open: BTreeSet<SlotId>,
         /// Whether the metadata log is not closed yet.
         metadata: bool,
-        /// After this, the stop goes on without them and vouches for nothing; `None` once it has come.
+        /// After this, shutdown continues without them and is unclean; `None` once it has passed.
         until: Option<Instant>,
     },
-    /// Checkpoints are written.
     Checkpointing,
-    /// The clean marker is written.
+    /// The clean-shutdown marker is written.
     Marking,
-    /// All is done.
     Done,
 }
 
@@ -62,7 +58,7 @@ impl Stopping {
 }
 
 impl Broker {
-    /// Begins the stop. A broker that never got to serve has nothing to put in order.
+    /// Begins the shutdown. A broker that never served has nothing to clean up.
     pub(super) fn stop(&mut self) {
         match self.stage {
             Stage::Running | Stage::Registered => {}
@@ -91,7 +87,7 @@ impl Broker {
         }
     }
 
-    /// The controller has nothing left that would need this broker.
+    /// The controller has approved the shutdown.
     pub(super) fn on_may_stop(&mut self) {
         if matches!(self.stage, Stage::Stopping(Stopping::Handing { .. })) {
             self.answer_last();
@@ -107,7 +103,7 @@ impl Broker {
         self.stage = Stage::Stopping(Stopping::Answering { until });
     }
 
-    /// Takes the next step of the stop if the present one is done.
+    /// Moves to the next phase of the shutdown if the current one is done.
     pub(super) fn step_stopping(&mut self) {
         while self.close_batch() {}
         let now = self.now.instant;
@@ -223,7 +219,7 @@ impl Broker {
         true
     }
 
-    /// Closes a log that was still opening when the stop began: only a log that was closed can be vouched for.
+    /// Closes a log that was still opening when shutdown began: a clean shutdown requires every log to be closed.
     pub(super) fn on_opened_late(&mut self, slot: SlotId) {
         let Stage::Stopping(Stopping::Closing { waiting, open, .. }) = &mut self.stage else {
             return;

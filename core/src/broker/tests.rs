@@ -1,4 +1,4 @@
-//! A whole broker on a disk in memory that does everything at once.
+//! Tests a single broker on an in-memory disk without latency.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -30,7 +30,7 @@ use crate::{
 };
 
 pub(super) const CLIENT: ConnectionId = ConnectionId(1);
-/// The connection on the listener of the quorum.
+/// A connection to the controller listener.
 pub(super) const CONTROLLER: ConnectionId = ConnectionId(2);
 
 /// Files by path; survives the broker.
@@ -164,7 +164,7 @@ impl Disk {
     }
 }
 
-/// A broker, its disk, and what it said.
+/// A broker, its disk and its recorded outputs.
 pub(super) struct Host {
     pub(super) broker: Broker,
     pub(super) disk: Disk,
@@ -175,9 +175,9 @@ pub(super) struct Host {
     pub(super) is_congested: bool,
     stopped: bool,
     correlation_id: i32,
-    /// How many times something waited for syncs: those that run beside each other count once.
+    /// The number of sequential fsync waits; concurrent fsyncs count once.
     sync_rounds: usize,
-    /// Reads that came back from the disk, while they are held.
+    /// Completed reads that are withheld from the broker.
     held: Option<Vec<Completion>>,
 }
 
@@ -220,12 +220,11 @@ impl Host {
         self.drain();
     }
 
-    /// Lets the broker wait for what it reads from the disk from now on.
     pub(super) fn hold_reads(&mut self) {
         self.held = Some(Vec::new());
     }
 
-    /// Hands over what was read meanwhile; returns how many reads that were.
+    /// Delivers the withheld reads and returns their number.
     pub(super) fn release_reads(&mut self) -> usize {
         let held = self.held.take().unwrap_or_default();
         let count = held.len();
@@ -233,7 +232,7 @@ impl Host {
         count
     }
 
-    /// Carries outputs out until there are none; syncs begin together, when nothing else is left to do.
+    /// Performs all outputs; fsyncs run together, once nothing else is left.
     fn drain(&mut self) {
         let mut syncs = Vec::new();
         let mut sent = VecDeque::new();
@@ -259,7 +258,7 @@ impl Host {
                     }
                     Output::Event(event) => self.events.push(event),
                     Output::Stopped => self.stopped = true,
-                    // Other brokers are played by the test, and answer nobody.
+                    // The test plays the other brokers, which never respond.
                     Output::Dial { .. }
                     | Output::Close { .. }
                     | Output::LimitConnections { .. }
@@ -303,10 +302,10 @@ impl Host {
 
     pub(super) fn ask<R: ClientRequest>(&mut self, version: i16, request: &R) -> R::Response {
         self.ask_on(CLIENT, version, request)
-            .expect("an answer at once")
+            .expect("an immediate response")
     }
 
-    /// Asks on a connection; no answer when it was closed instead.
+    /// Returns `None` if the broker closed the connection instead of responding.
     pub(super) fn ask_on<R: ClientRequest>(
         &mut self,
         connection: ConnectionId,
@@ -428,12 +427,11 @@ impl Host {
         &self.disk
     }
 
-    /// Counts the requests that wait for an answer or for their turn.
     pub(super) fn unanswered(&self) -> usize {
         self.broker.frontend.unanswered()
     }
 
-    /// Ends the process; what it wrote stays.
+    /// Kills the process; its writes survive.
     pub(super) fn kill(self) -> Disk {
         self.disk
     }
@@ -445,7 +443,7 @@ impl Host {
     }
 }
 
-/// Makes a broker that is a quorum of its own.
+/// Creates a broker that is the only voter.
 pub(super) fn lone_broker(now: Now, seed: u8, properties: &[(&str, &str)]) -> Broker {
     let listener = |name: &str, advertised_port, kind| Listener {
         name: name.into(),
@@ -515,7 +513,7 @@ fn first_batch_on_an_empty_directory_waits_for_few_syncs_in_a_row() {
     let mut host = Host::start(Disk::default(), 1, &[]);
     let ready = host.events.iter().position(|event| *event == Event::Ready);
     assert!(ready.is_some(), "{:?}", host.events);
-    // Identity, vote, first entries and their epoch, and registration beside each other.
+    // The identity, vote, bootstrap records, their epoch and the registration are fsynced concurrently.
     assert_eq!(host.sync_rounds, 1);
     host.create("orders");
     assert_eq!(host.sync_rounds, 2);
@@ -691,7 +689,7 @@ fn heartbeats_keep_a_lone_broker_unfenced_for_ever() {
 
 const ORDERS_LOG: &str = "orders-0/00000000000000000000.log";
 
-/// Produces three batches, ends without a stop, damages the log as told, and starts again; the recovery point is still 0.
+/// Produces three batches, kills the broker, corrupts the log and restarts; the recovery point is still 0.
 fn killed_and_damaged(damage: impl FnOnce(&mut Vec<u8>)) -> (Host, Vec<u8>) {
     // A journal would repair the last batch.
     let mut host = Host::start(Disk::default(), 1, &[("seedlog.journal.bytes", "0")]);
@@ -747,9 +745,9 @@ fn synced_mark_costs_a_group_commit_one_write_and_no_sync() {
     assert_eq!(after, (150, 50), "segment, journal and flushed offset");
     let syncs = host.disk.syncs;
     host.wait(100);
-    assert_eq!(host.disk.syncs, syncs + 1, "one for all marks");
+    assert_eq!(host.disk.syncs, syncs + 1, "one for all flushed offsets");
     host.wait(400);
-    assert_eq!(host.disk.syncs, syncs + 1, "and none without news");
+    assert_eq!(host.disk.syncs, syncs + 1, "none while nothing changes");
 }
 
 #[test]

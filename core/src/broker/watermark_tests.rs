@@ -1,4 +1,4 @@
-//! What a crash makes of the checkpoint of high watermarks, and what clients see of a stale one.
+//! The high watermark checkpoint after a crash, and client reads under a stale high watermark.
 
 use super::{
     cluster_tests::Net,
@@ -15,16 +15,15 @@ use crate::protocol::{
 const CHECKPOINT: &str = "replication-offset-checkpoint";
 const LOG: &str = "orders-0/00000000000000000000.log";
 
-/// Returns what the checkpoint says of the topic's one partition.
+/// Returns the checkpointed high watermark of the only partition.
 fn saved(disk: &Disk) -> Option<i64> {
     let text = std::str::from_utf8(disk.files.get(CHECKPOINT)?).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix("orders 0 "));
     line.map(|offset| offset.parse().unwrap())
 }
 
-/// Otherwise the next crash would have all that was written since taken for committed, up to where the old log ended. A log that an
-/// unclean election cut short waits in the same way.
-/// Regression test for a bug found by cluster swarm seed 0x356.
+/// Otherwise, after another crash, new records below the old log end would be treated as committed. A log truncated after an
+/// unclean election waits in the same way. Cluster swarm seed 0x356.
 #[test]
 fn log_that_lost_its_tail_goes_on_when_its_old_high_watermark_is_gone_from_the_disk() {
     let mut host = Host::start(Disk::default(), 1, &[]);

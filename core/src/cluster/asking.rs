@@ -1,4 +1,4 @@
-//! What this node asks the active controller, and what comes of the answers.
+//! Sends this node's requests to the active controller and dispatches the responses.
 
 use std::ops::Range;
 
@@ -17,7 +17,6 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// The most that an answer of the controller may hold.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 impl Cluster {
@@ -35,8 +34,7 @@ impl Cluster {
         }
     }
 
-    /// Half a session, as in Kafka: a registration that went over a link of which only the other end is gone holds nobody
-    /// up for longer.
+    /// Half a session, as in Kafka. It bounds the delay of a registration sent over a half-open connection.
     fn registration_patience_ms(&self) -> u64 {
         let session = u64::try_from(self.settings.broker_session_timeout_ms).unwrap_or(OWN_MS);
         (session / 2).clamp(1, OWN_MS)
@@ -55,6 +53,7 @@ impl Cluster {
     }
 
     pub(super) fn send_heartbeat(&mut self, now: Now, read: i64) {
+        assert!(!self.has_heartbeat_under_way(), "one heartbeat at a time");
         let interval = u64::try_from(self.settings.broker_heartbeat_interval_ms).unwrap_or(1);
         let interval = interval.max(1);
         let due = now.instant.plus_millis(interval);
@@ -86,8 +85,8 @@ impl Cluster {
         );
     }
 
-    /// Returns whether there is anybody to ask. A node that was elected and has not read all that is committed yet decides
-    /// nothing.
+    /// Returns whether an active controller is known. A newly elected node is not active until it has replayed all committed
+    /// records.
     pub(super) fn knows_controller(&self) -> bool {
         self.controller.leading_epoch().is_some() || self.elsewhere().is_some()
     }
@@ -96,7 +95,7 @@ impl Cluster {
         self.raft.leader_id().filter(|id| *id != self.node_id)
     }
 
-    /// Asks the active controller the next thing, if it is known who that is.
+    /// Sends the next due request, if the active controller is known.
     pub(super) fn ask_controller(&mut self, now: Now) -> bool {
         if !self.knows_controller() {
             return false;
@@ -137,7 +136,7 @@ impl Cluster {
             None => controller_wire::encode(request),
         };
         let (Some(node), Ok((api, version, body))) = (elsewhere, written) else {
-            // A request that cannot be written is one that nobody can decide on.
+            // A request that cannot be encoded can never succeed.
             if let Some((request, purpose)) = self.errands.finish(id) {
                 self.give_up(now, &request, purpose);
             }
@@ -166,7 +165,7 @@ impl Cluster {
             .map_or(OWN_MS, i64::unsigned_abs)
     }
 
-    /// Takes another node's answer to a request for the controller, or its loss. A decision counts whoever made it: it was
+    /// Handles a remote controller's response, or its loss. Even a deposed controller's decision is valid, because it was
     /// committed.
     pub(crate) fn on_controller_answer(
         &mut self,
@@ -199,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// Hands the controller's decision to whoever wants it.
+    /// Completes a request and passes the response to its originator.
     fn conclude(&mut self, now: Now, id: ErrandId, reply: AnyReply) {
         let Some((_, purpose)) = self.errands.finish(id) else {
             return;
@@ -239,7 +238,7 @@ impl Cluster {
             (Purpose::ProducerIds, reply) => self
                 .events
                 .push_back(ClusterEvent::ProducerIds(allocated_block(&reply))),
-            // An answer to something else than was asked is none.
+            // A response of the wrong API is treated as lost.
             (Purpose::InSyncSets(number), _) => {
                 self.events
                     .push_back(ClusterEvent::InSyncSets(number, None));
@@ -248,7 +247,7 @@ impl Cluster {
         }
     }
 
-    /// Nobody decided in time.
+    /// Handles a request that timed out.
     pub(super) fn give_up(&mut self, now: Now, request: &AnyRequest, purpose: Purpose) {
         match purpose {
             Purpose::Client(to, _) => {
@@ -280,7 +279,7 @@ impl Cluster {
         self.errands.rest(now.instant, at);
     }
 
-    /// Takes a decision of the controller here.
+    /// Handles a reply from the local controller.
     pub(super) fn on_decided(&mut self, now: Now, ticket: Ticket, reply: AnyReply) {
         match self.askers.remove(&ticket) {
             Some(Asker::Call(call, refusal)) => {

@@ -15,7 +15,7 @@ impl Cluster {
     pub(crate) fn topic_config(&self, topic: &str) -> LogConfig {
         let image = self.image();
         let layers = self.layers();
-        // Committed overrides were checked before they were appended; a release that knows less falls back.
+        // Overrides were validated before they were appended; an older release that rejects one uses the defaults.
         let mut config = layers
             .log_config(image.topic_configs(topic))
             .unwrap_or_else(|_| layers.log_defaults());

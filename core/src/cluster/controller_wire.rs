@@ -1,4 +1,4 @@
-//! Requests for the controller and its answers, as they travel between nodes.
+//! Encodes requests to a remote controller and decodes its responses.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// Versions that nodes speak to one another.
+/// The API versions used between nodes.
 const CREATE_TOPICS: i16 = 7;
 const CREATE_PARTITIONS: i16 = 3;
 const ALTER_CONFIGS: i16 = 1;
@@ -35,15 +35,14 @@ const ELECT_LEADERS: i16 = 2;
 const ALLOCATE_PRODUCER_IDS: i16 = 0;
 const REPLACE_CONFIGS: i16 = 2;
 
-/// A request written: its API, its version, and its body.
+/// An encoded request: API, version and body.
 pub(super) type Written = (ApiKey, i16, Bytes);
 
-/// Writes a message in a version.
 pub(super) fn write<R: ClientRequest>(version: i16, request: &R) -> Result<Written, EncodeError> {
     Ok((R::API, version, encode_body(version, request)?))
 }
 
-/// Returns by which API, and in which version of it, a request is asked.
+/// Returns the API and version in which a request is sent.
 pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
     let request = match request {
         AnyRequest::Public(request) => request,
@@ -78,7 +77,6 @@ pub(super) const fn way(request: &AnyRequest) -> (ApiKey, i16) {
     }
 }
 
-/// Writes a request.
 pub(super) fn encode(request: &AnyRequest) -> Result<Written, EncodeError> {
     let (_, version) = way(request);
     match request {
@@ -114,7 +112,6 @@ fn encode_public(request: &ControllerRequest, version: i16) -> Result<Written, E
     }
 }
 
-/// Reads the answer to a request.
 pub(super) fn decode(request: &AnyRequest, body: Bytes) -> Result<AnyReply, ResponseError> {
     let (_, version) = way(request);
     match request {
@@ -211,7 +208,7 @@ fn decode_public(
     })
 }
 
-/// A topic as nobody described it: all numbers are the cluster's defaults.
+/// Builds a request that creates topics with the cluster's defaults.
 fn creation(names: &[String]) -> CreateTopicsRequestData {
     let topic = |name: &String| CreatableTopic {
         name: KafkaString::from(name.clone()),
@@ -226,7 +223,7 @@ fn creation(names: &[String]) -> CreateTopicsRequestData {
     }
 }
 
-/// Says what a Metadata answer tells of a topic that was to be created: that it is not there yet, unless it never will be.
+/// Maps the result of an auto-creation to the topic's error in a Metadata response: retriable, unless it can never succeed.
 fn auto_creation_error(code: i16) -> ErrorCode {
     match ErrorCode::from_code(code) {
         Some(

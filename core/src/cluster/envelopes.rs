@@ -1,4 +1,4 @@
-//! What clients ask of the controller, as this broker sends it on: in envelopes that say who asks, and from where (KIP-590).
+//! Wraps forwarded client requests in envelopes with the client's principal and address (KIP-590).
 
 use std::net::IpAddr;
 
@@ -14,13 +14,13 @@ use crate::{
     },
 };
 
-/// The number of the request in an envelope, which holds one.
+/// The correlation id of the embedded request; an envelope holds only one.
 const CORRELATION: i32 = 0;
 
 const OLDER_CONTROLLER: &str =
     "The active controller runs an older release that lacks this API. Upgrade every node first.";
 
-/// Writes a client's request.
+/// Encodes a client's request in an envelope.
 pub(super) fn seal(
     request: &AnyRequest,
     principal: &Principal,
@@ -33,7 +33,7 @@ pub(super) fn seal(
     controller_wire::write(ENVELOPE, &envelope)
 }
 
-/// Reads the answer to a client's request; `None` if whoever gave it decides nothing.
+/// Decodes the embedded response; `None` if the sender is not the active controller.
 pub(super) fn open(request: &AnyRequest, body: Bytes) -> Option<AnyReply> {
     let answer = decode_body::<EnvelopeRequestData>(ENVELOPE, body).ok()?;
     match forwarding::open_answer(CORRELATION, &answer) {
@@ -77,7 +77,7 @@ mod tests {
             .into()
     }
 
-    /// Returns the error of the one topic in what is read from an answer.
+    /// Returns the error code of the only topic in the embedded response.
     fn opened(answer: EnvelopeResponseData) -> Option<i16> {
         let frame = encode_response(ENVELOPE, 1, answer.into()).unwrap();
         let api = (ApiKey::Envelope.key(), ENVELOPE);

@@ -1,15 +1,15 @@
-//! What this node asks the active controller, wherever that is.
+//! Tracks this node's pending requests to the active controller, with their retries and timeouts.
 //!
-//! | an errand | event | leads to |
+//! | state | event | next state |
 //! | --- | --- | --- |
-//! | waits | a controller is known and the pause is over | asked |
-//! | asked | a decision | done |
-//! | asked | the node asked last is no controller, or the link to it is lost | waits, after a pause |
-//! | asked of another node | a third one leads now | waits |
-//! | either | its time is over | given up |
+//! | waiting | a controller is known and the backoff has elapsed | sent |
+//! | sent | a response | done |
+//! | sent | NOT_CONTROLLER or a disconnect, from the latest destination | waiting, with backoff |
+//! | sent to another node | a third node becomes leader | waiting |
+//! | any | timeout | failed |
 //!
-//! A request whose answer is lost is asked again, as Kafka's brokers do; what it asks for may have been done by then, and
-//! the second answer says so.
+//! As in Kafka, a request whose response is lost is retried. The first attempt may have taken effect, which the second response
+//! then reflects.
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
@@ -22,26 +22,21 @@ use crate::{
 
 use super::ReplyTo;
 
-/// An errand's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ErrandId(u64);
 
-/// Who wants the answer.
+/// Why a request was sent, which determines where its response goes.
 #[derive(Debug)]
 pub(super) enum Purpose {
-    /// A client.
     Client(ReplyTo, Arc<Principal>),
-    /// This broker, to be registered.
     Registration,
-    /// This controller, to correct its entry in the voter set.
+    /// Corrects this controller's entry in the voter set.
     OwnVoter,
-    /// This broker, to be heard of.
     Heartbeat,
-    /// This broker's leaders, for a change of in-sync sets, by the number of the change.
+    /// An AlterPartition, with its proposal number.
     InSyncSets(u64),
-    /// This broker, to report offline or recovered replicas.
+    /// Reports offline or recovered replicas.
     ReplicaReport,
-    /// This broker, for a block of producer ids.
     ProducerIds,
 }
 
@@ -50,9 +45,9 @@ enum State {
     Waiting {
         from: Instant,
     },
-    /// Asked of the controller in this very process.
+    /// Sent to the controller in this process.
     Here(Ticket),
-    /// Asked of another node.
+    /// Sent to another node.
     There(NodeId),
 }
 
@@ -64,21 +59,19 @@ struct Errand {
     state: State,
 }
 
-/// All that is asked and not answered.
 #[derive(Debug, Default)]
 pub(super) struct Errands {
     errands: BTreeMap<ErrandId, Errand>,
     here: BTreeMap<Ticket, ErrandId>,
     next: u64,
-    /// The first controller that decided on anything, until it refuses a change of in-sync sets. Only a planted bug asks.
+    /// The first controller that responded, until an AlterPartition fails. Only a planted bug reads this.
     decided: Option<NodeId>,
 }
 
-/// How long an errand rests before it is asked again.
 const PAUSE_MS: u64 = 50;
 
 impl Errands {
-    /// Takes a request on; it may be asked at once.
+    /// Queues a request, which is due immediately.
     pub(super) fn add(
         &mut self,
         now: Instant,
@@ -97,18 +90,16 @@ impl Errands {
         id
     }
 
-    /// Returns a number that no other call to a controller has.
+    /// Returns an id that is unique among all calls to controllers.
     pub(super) const fn next_id(&mut self) -> ErrandId {
         self.next += 1;
         ErrandId(self.next)
     }
 
-    /// Returns whether something of a kind is under way.
     pub(super) fn has(&self, kind: impl Fn(&Purpose) -> bool) -> bool {
         self.errands.values().any(|errand| kind(&errand.purpose))
     }
 
-    /// Returns an errand that may be asked now.
     pub(super) fn next_due(&self, now: Instant) -> Option<ErrandId> {
         let is_due =
             |errand: &Errand| matches!(errand.state, State::Waiting { from } if from <= now);
@@ -116,7 +107,6 @@ impl Errands {
         due.next().map(|(id, _)| *id)
     }
 
-    /// Returns what an errand asks.
     pub(super) fn request(&self, id: ErrandId) -> Option<&AnyRequest> {
         self.errands.get(&id).map(|errand| &errand.request)
     }
@@ -136,27 +126,28 @@ impl Errands {
         }
     }
 
-    /// Notes that an errand was asked in this process.
     pub(super) fn asked_here(&mut self, id: ErrandId, ticket: Ticket) {
         if let Some(errand) = self.errands.get_mut(&id) {
+            assert!(matches!(errand.state, State::Waiting { .. }), "sent twice");
             errand.state = State::Here(ticket);
-            self.here.insert(ticket, id);
+            let previous = self.here.insert(ticket, id);
+            assert!(previous.is_none(), "a ticket is used once");
         }
     }
 
-    /// Notes that an errand was sent to another node, and returns until when its answer counts.
+    /// Records that a request was sent to another node, and returns its deadline.
     pub(super) fn asked_there(&mut self, id: ErrandId, node: NodeId) -> Option<Instant> {
         let errand = self.errands.get_mut(&id)?;
+        assert!(matches!(errand.state, State::Waiting { .. }), "sent twice");
         errand.state = State::There(node);
         Some(errand.until)
     }
 
-    /// Returns which errand the controller here has answered.
     pub(super) fn answered_here(&mut self, ticket: Ticket) -> Option<ErrandId> {
         self.here.remove(&ticket)
     }
 
-    /// Lets an errand rest: nobody decided on it.
+    /// Schedules a retry after the backoff.
     pub(super) fn rest(&mut self, now: Instant, id: ErrandId) {
         if let Some(errand) = self.errands.get_mut(&id) {
             errand.state = State::Waiting {
@@ -165,8 +156,8 @@ impl Errands {
         }
     }
 
-    /// Lets an errand rest that another node did not decide on, if it is the one asked last: what comes late from a deposed
-    /// controller says nothing of the next one.
+    /// Schedules a retry if `node` is the latest destination. A late error from a deposed controller must not affect the new
+    /// attempt.
     pub(super) fn rest_after(&mut self, now: Instant, id: ErrandId, node: NodeId) {
         let is_asked_last = |errand: &Errand| errand.state == State::There(node);
         if self.errands.get(&id).is_some_and(is_asked_last) {
@@ -174,7 +165,6 @@ impl Errands {
         }
     }
 
-    /// Notes who decided on an errand, or did not.
     pub(super) fn note_decision(&mut self, id: ErrandId, node: NodeId, has_decided: bool) {
         let errand = self.errands.get(&id);
         if has_decided {
@@ -184,14 +174,13 @@ impl Errands {
         }
     }
 
-    /// Returns whom a broker that believes a controller until it refuses asks next (catalogue B74).
+    /// Returns the possibly stale controller to which planted bug B74 sends AlterPartition.
     pub(super) fn believed(&self, id: ErrandId) -> Option<NodeId> {
         let errand = self.errands.get(&id)?;
         self.decided
             .filter(|_| matches!(errand.purpose, Purpose::InSyncSets(_)))
     }
 
-    /// Takes an errand whose answer is here.
     pub(super) fn finish(&mut self, id: ErrandId) -> Option<(AnyRequest, Purpose)> {
         let errand = self.errands.remove(&id)?;
         if let State::Here(ticket) = errand.state {
@@ -200,7 +189,7 @@ impl Errands {
         Some((errand.request, errand.purpose))
     }
 
-    /// Takes an errand whose time is over.
+    /// Removes a request that has timed out.
     pub(super) fn overdue(&mut self, now: Instant) -> Option<(AnyRequest, Purpose)> {
         let mut overdue = self
             .errands
@@ -210,8 +199,8 @@ impl Errands {
         self.finish(id)
     }
 
-    /// Lets all that rest, or that another node was asked, be asked at once: `controller` is known. A machine that lost its
-    /// power closes no connection, so the answer of a controller that is no more may never come.
+    /// Makes requests due now if they are backing off or were sent to a node other than `controller`. A machine that loses power
+    /// closes no connection, so the old controller's response may never come.
     pub(super) fn wake(&mut self, now: Instant, controller: NodeId) {
         for errand in self.errands.values_mut() {
             match errand.state {
@@ -228,7 +217,7 @@ impl Errands {
         }
     }
 
-    /// Returns when an errand is next due; those that wait for a controller to be known are due when it is.
+    /// Returns the next retry or timeout. Retries are not due while no controller is known.
     pub(super) fn deadline(&self, knows_controller: bool) -> Option<Instant> {
         let due = self.errands.values().map(|errand| match errand.state {
             State::Waiting { from } if knows_controller => from.min(errand.until),
@@ -260,7 +249,7 @@ mod tests {
         let (mut errands, id) = errands();
         errands.asked_there(id, NodeId(2));
         errands.wake(at(10), NodeId(2));
-        assert_eq!(errands.next_due(at(10)), None, "it may still answer");
+        assert_eq!(errands.next_due(at(10)), None, "it may still respond");
         errands.wake(at(10), NodeId(3));
         assert_eq!(errands.next_due(at(10)), Some(id));
     }
@@ -272,7 +261,7 @@ mod tests {
         errands.wake(at(10), NodeId(3));
         errands.asked_there(id, NodeId(3));
         errands.rest_after(at(20), id, NodeId(2));
-        assert_eq!(errands.next_due(at(100)), None, "the next one is asked");
+        assert_eq!(errands.next_due(at(100)), None, "sent to the next controller");
         errands.rest_after(at(100), id, NodeId(3));
         assert_eq!(errands.next_due(at(150)), Some(id));
     }

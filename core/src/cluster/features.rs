@@ -157,7 +157,6 @@ impl Cluster {
         response.finalized_features_epoch = self.controller.committed_end() - 1;
     }
 
-    /// Tells the operator that an upgrade is not finalized.
     pub(super) fn warn_if_not_finalized(&mut self) {
         if is_outdated(self.image()) && !self.features.auto_upgrade {
             let message = format!(

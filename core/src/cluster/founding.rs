@@ -1,4 +1,4 @@
-//! What the quorum's replica is told at its start, and the first records of a cluster.
+//! Builds the Raft configuration and the bootstrap records of a new cluster.
 
 use super::{Addresses, ClusterConfig, encode};
 use crate::{
@@ -113,7 +113,6 @@ pub(super) fn voter_record(voter: &Voter) -> VoterV1 {
     }
 }
 
-/// Makes the first records of a new cluster.
 pub(super) fn first_records(config: &ClusterConfig<'_>, founding_id: Uuid) -> Vec<Record> {
     let image = MetadataImage::new();
     let known = config.meta.cluster_id.clone();
@@ -145,7 +144,7 @@ fn endpoint(endpoint: &Endpoint) -> EndpointV1 {
     }
 }
 
-/// Refuses the metadata log of another cluster.
+/// Rejects the metadata log of another cluster.
 fn check_cluster(cluster_id: &str, record: &[u8]) -> Result<(), String> {
     match Record::decode(record) {
         Ok(Record::ClusterId(found)) if found.cluster_id != cluster_id => Err(format!(

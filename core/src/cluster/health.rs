@@ -1,4 +1,4 @@
-//! What a node does about its own stalled disk, and the health report of the active controller.
+//! Handles this node's stalled disk, and builds the active controller's health report.
 
 use super::{Cluster, raft_context};
 use crate::{

@@ -1,8 +1,8 @@
-//! The cluster as one node lives it: the quorum's log, the controller that decides on it, and this broker's registration.
+//! This node's quorum role, broker registration and controller requests.
 //!
-//! Raft orders and commits opaque records; the controller decides what they say; this machine carries records between the two
-//! and keeps this node's broker registered. Every node has all three. Which node's controller decides follows from who leads
-//! the quorum: what this node wants decided goes to the one here while it leads, and over a link to the leader otherwise.
+//! Raft orders and commits opaque records, and the controller produces and interprets them. This module passes records between the
+//! two and keeps the broker registered. Every node runs all three. The quorum leader's controller is the active one: requests go
+//! to the local controller while this node leads, and over the network otherwise.
 
 mod asking;
 mod boundary;
@@ -73,25 +73,24 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// How long a client's request waits for a controller that decides on it, as in Kafka's forwarding.
+/// The timeout of a forwarded client request, as in Kafka.
 const FORWARD_MS: u64 = 60_000;
-/// How long a client that looks for topics waits for one to be created; it learns of the others only then.
+/// The timeout of an auto-creation, which delays the whole Metadata response.
 const CREATION_MS: u64 = 3_000;
-/// How long a question of the broker itself waits before it is asked anew.
+/// The timeout of the broker's own requests.
 const OWN_MS: u64 = 30_000;
 /// The version of AlterPartition that is sent.
 const ALTER_PARTITION: i16 = 3;
 
-/// Who asked the controller here.
+/// The origin of a request to the local controller.
 #[derive(Debug)]
 enum Asker {
     /// This node itself, or one of its clients.
     Errand(ErrandId),
-    /// Another node, or a client of the controller's listener; and what they hear if nobody decides.
+    /// Another node or a client of the controller listener, with the NOT_CONTROLLER response to fall back on.
     Call(Call, Box<AnyReply>),
 }
 
-/// The machine.
 #[derive(Debug)]
 pub(crate) struct Cluster {
     node_id: NodeId,
@@ -103,9 +102,9 @@ pub(crate) struct Cluster {
     raft: Raft,
     quorum_timeout_ms: u64,
     controller: Controller,
-    /// What a leader that is alone writes first in a new cluster; others agree on their founding first.
+    /// The bootstrap records of a single voter. Empty with other voters, which agree on the bootstrap first.
     first_records: Vec<Record>,
-    /// None on a node that is no broker.
+    /// `None` on a controller-only node.
     registration: Option<Registration>,
     errands: Errands,
     features: FeatureUpdates,
@@ -195,7 +194,7 @@ impl Cluster {
         self.raft.on_completion(&mut context, completion);
     }
 
-    /// Takes note that the identity asked for with [`ClusterEvent::Founding`] is durable.
+    /// Reports that the identity requested by [`ClusterEvent::Founding`] is durable.
     pub(crate) fn identity_written(&mut self, now: Now, storage: &mut StorageQueue) {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.identity_written(&mut context);
@@ -205,7 +204,7 @@ impl Cluster {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.on_timeout(&mut context);
         self.watch_quorum(now.instant);
-        // The own heartbeat first: a node that was paused must not fence itself when it wakes.
+        // Heartbeat first: a node that was paused must not fence itself when it resumes.
         self.maybe_heartbeat(now);
         self.controller.on_timeout(now.instant);
         while let Some((request, purpose)) = self.errands.overdue(now.instant) {
@@ -213,7 +212,7 @@ impl Cluster {
         }
     }
 
-    /// Writes what a clean stop needs of the metadata log; [`ClusterEvent::Closed`] follows.
+    /// Closes the metadata log for a clean shutdown; [`ClusterEvent::Closed`] follows.
     pub(crate) fn close(&mut self, now: Now, storage: &mut StorageQueue) {
         let mut context = raft_context(self.planted, now, storage);
         self.raft.close(&mut context);
@@ -231,7 +230,7 @@ impl Cluster {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Asks the active controller, wherever it is; the reply comes as [`ClusterEvent::Reply`].
+    /// Forwards a client's request to the active controller; [`ClusterEvent::Reply`] follows.
     pub(crate) fn submit(
         &mut self,
         now: Now,
@@ -248,7 +247,7 @@ impl Cluster {
         self.errands.add(now.instant, request, purpose, patience);
     }
 
-    /// Asks the active controller for a change of in-sync sets; [`ClusterEvent::InSyncSets`] follows under this number.
+    /// Sends an AlterPartition to the active controller; [`ClusterEvent::InSyncSets`] follows with the same number.
     pub(crate) fn propose(&mut self, now: Now, number: u64, request: AlterPartitionRequestData) {
         let request = ControllerRequest::AlterPartition(request, ALTER_PARTITION);
         let purpose = Purpose::InSyncSets(number);
@@ -262,7 +261,7 @@ impl Cluster {
         seconds.map_or(OWN_MS, |seconds| u64::from(seconds) * 1_000)
     }
 
-    /// Lets the controller here decide on a request that came over its listener; the reply is NOT_CONTROLLER if it does not.
+    /// Passes a request from the controller listener to the local controller, which returns NOT_CONTROLLER unless it is active.
     pub(crate) fn decide(&mut self, now: Now, request: impl Into<AnyRequest>, call: Call) {
         let message = refusal::wrong_controller(self.raft.leader_id());
         let request = request.into();
@@ -278,7 +277,7 @@ impl Cluster {
         Ticket(self.next_ticket)
     }
 
-    /// Tells the controller that this broker wants to stop; [`ClusterEvent::MayStop`] follows.
+    /// Requests a controlled shutdown; [`ClusterEvent::MayStop`] follows.
     pub(crate) fn shut_down(&mut self, now: Now) {
         if let Some(registration) = &mut self.registration {
             registration.shut_down();
@@ -286,14 +285,13 @@ impl Cluster {
         }
     }
 
-    /// Returns whether another broker may take over what this one leads.
+    /// Returns whether another broker is active and could take over leaderships.
     pub(crate) fn has_other_brokers(&self) -> bool {
         let mut brokers = self.image().brokers().values();
         brokers.any(|broker| broker.id != self.node_id && broker.is_active())
     }
 
-    /// Carries records, calls and replies between quorum, controller and links; returns what the broker must act on, oldest
-    /// first.
+    /// Passes records, requests and replies between Raft, the controller and the network; returns the next event for the broker.
     pub(crate) fn poll(&mut self, now: Now, storage: &mut StorageQueue) -> Option<ClusterEvent> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -345,18 +343,18 @@ impl Cluster {
                 let mut context = raft_context(self.planted, now, storage);
                 match self.raft.append(&mut context, encoded) {
                     Ok((base_offset, _)) => self.controller.on_appended(base_offset),
-                    // Another leads by now; the controller hears of it next, and forgets what it decided.
+                    // Leadership was lost. The controller resigns next, and discards its uncommitted state.
                     Err(AppendError::NotLeader { .. }) => return Ok(()),
                     Err(error) => {
                         return Err(format!("cannot append to the metadata log: {error}"));
                     }
                 }
-                // The heartbeat that unfences rides in the same sync as the registration.
+                // The unfencing heartbeat shares the registration's fsync.
                 let registration = self.registration.as_mut();
                 if registration.is_some_and(|known| known.learn_epoch(&records))
                     && !self.has_heartbeat_under_way()
                 {
-                    // It counts as read: it is decided here, in this very process.
+                    // The local controller wrote the registration, so it can be reported as replayed.
                     let epoch = self.broker_epoch().unwrap_or(-1);
                     let read = self.controller.committed_end().saturating_sub(1);
                     self.send_heartbeat(now, read.max(epoch));
@@ -367,12 +365,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Reads the broker's settings anew from the committed metadata.
     pub(crate) fn refresh_settings(&mut self) {
         self.settings = settings(self.controller.committed(), &self.fixed, self.node_id);
     }
 
-    /// Returns this node's id.
     pub(crate) const fn node_id(&self) -> NodeId {
         self.node_id
     }
@@ -386,7 +382,6 @@ impl Cluster {
         self.controller.committed()
     }
 
-    /// Returns this node's replica of the metadata log.
     pub(crate) const fn raft(&self) -> &Raft {
         &self.raft
     }
@@ -403,7 +398,7 @@ impl Cluster {
         describe_configs(self.image(), &context, request)
     }
 
-    /// Returns the active controller, as clients are told: some live broker, for any of them takes their requests (KIP-590).
+    /// Returns the controller id for clients: any live broker, since each forwards their requests (KIP-590).
     pub(crate) fn controller_id(&self) -> Option<NodeId> {
         let live = |id: &NodeId| {
             self.image()
@@ -426,7 +421,7 @@ impl Cluster {
         })
     }
 
-    /// Lists live brokers with their address on a listener, by its position in the configuration.
+    /// Lists unfenced brokers with their endpoint on a listener and their rack.
     pub(crate) fn live_brokers(
         &self,
         listener: &str,
@@ -436,7 +431,6 @@ impl Cluster {
             .map(|(broker, endpoint)| (broker.id, endpoint, broker.rack.as_deref()))
     }
 
-    /// Returns the epoch of this broker's registration.
     pub(crate) fn broker_epoch(&self) -> Option<i64> {
         self.registration.as_ref().and_then(Registration::epoch)
     }
@@ -448,12 +442,11 @@ impl Cluster {
             .is_some_and(Registration::was_clean)
     }
 
-    /// Returns the id of this node's log directory.
     pub(crate) const fn directory(&self) -> Uuid {
         self.directory
     }
 
-    /// Returns the synced mark of the metadata log.
+    /// Returns the flushed offset of the metadata log, for its checkpoint.
     pub(crate) fn recovery_point(&self) -> Offset {
         self.raft.recovery_point()
     }

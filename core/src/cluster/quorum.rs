@@ -1,4 +1,4 @@
-//! The quorum's side: calls of replicas in and out, and what is committed.
+//! Drives Raft: passes its requests and responses, and applies committed records.
 
 use bytes::Bytes;
 
@@ -19,11 +19,11 @@ use crate::{
 
 pub(crate) use super::quorum_wire::Asked;
 
-/// The most that an answer to a replica's call may hold: what a fetch asks for, and one batch that is larger.
+/// The size limit of a Raft response: a full fetch plus one oversized batch.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
 
 impl Cluster {
-    /// Takes what another replica of the metadata log asks; [`Self::poll_peer_reply`] hands out the answer.
+    /// Handles a Raft request from another node; [`Self::poll_peer_reply`] returns the response.
     pub(crate) fn on_peer_request(
         &mut self,
         now: Now,
@@ -55,12 +55,11 @@ impl Cluster {
         self.has_caught_up
     }
 
-    /// Takes the oldest answer to another replica.
     pub(crate) fn poll_peer_reply(&mut self) -> Option<(PeerTicket, PeerReply)> {
         self.raft.poll_reply()
     }
 
-    /// Takes the answer to a call of this replica, or its loss.
+    /// Handles the response to a Raft request, or its loss.
     pub(crate) fn on_peer_answer(
         &mut self,
         now: Now,
@@ -70,7 +69,7 @@ impl Cluster {
         outcome: Result<Bytes, CallError>,
     ) {
         let reply = outcome.map_err(|_| LinkLost).and_then(|body| {
-            // Whoever answers what is none is as good as silent.
+            // A malformed response is treated as lost.
             let (reply, address) = quorum_wire::decode(asked, body).map_err(|_| LinkLost)?;
             if let (Some(epoch), Some(leader), Some(address)) = (reply.epoch, reply.leader, address)
             {
@@ -82,7 +81,7 @@ impl Cluster {
         self.raft.on_peer_reply(&mut context, from, id, reply);
     }
 
-    /// Hands out the next call of the replica here.
+    /// Returns the next outgoing Raft request.
     pub(super) fn poll_replica(&mut self) -> Option<ClusterEvent> {
         // Applying the forced quorum's snapshot to open partitions would delete the topics that it lacks.
         let is_superseded = |epoch| self.raft.is_superseded_offset(epoch);
@@ -95,7 +94,7 @@ impl Cluster {
         }
         let (to, id, (asked, api, version, body)) = loop {
             let (to, id, request) = self.raft.poll_send()?;
-            // One that cannot be written counts as lost: its time runs out.
+            // A request that cannot be encoded is dropped, and times out.
             if let Ok(written) = quorum_wire::encode(&request) {
                 break (to, id, written);
             }
@@ -189,14 +188,14 @@ impl Cluster {
         self.see_image()
     }
 
-    /// A node that is no broker has nothing else to wait for before it serves.
+    /// A controller-only node is ready as soon as it knows the leader.
     fn knows_leader(&mut self) {
         if self.registration.is_none() {
             self.events.push_back(ClusterEvent::Unfenced);
         }
     }
 
-    /// Looks for what the metadata says of this very node.
+    /// Checks the committed image for the cluster id and for changes to this broker's registration.
     fn see_image(&mut self) -> Result<(), String> {
         if self.cluster_id.is_none()
             && let Some(cluster_id) = self.controller.committed().cluster_id()
@@ -229,7 +228,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The cluster's id is durable here: only now may this node become part of it.
+    /// Joins the cluster. Its id must already be durable on this node.
     pub(crate) fn join(&mut self, now: Now, cluster_id: String) {
         self.raft.join_cluster(cluster_id);
         self.begin_registration(now);

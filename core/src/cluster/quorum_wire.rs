@@ -1,4 +1,4 @@
-//! The quorum's calls and their answers, as they travel between nodes.
+//! Encodes Raft requests and decodes their responses.
 
 use bytes::Bytes;
 
@@ -14,7 +14,7 @@ use crate::{
     raft::{PeerReply, PeerRequest, wire},
 };
 
-/// What a call asked, so that its answer can be read.
+/// The kind of a sent request, which is needed to decode its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Asked {
     Vote,
@@ -24,7 +24,7 @@ pub(crate) enum Asked {
     FetchSnapshot,
 }
 
-/// Why an answer is none.
+/// Why a response could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AnswerFault {
     #[error(transparent)]
@@ -33,7 +33,7 @@ pub(super) enum AnswerFault {
     Wire(#[from] wire::WireFault),
 }
 
-/// A call written: what it asks, its API, its version, and its body.
+/// An encoded request: kind, API, version and body.
 pub(super) type Written = (Asked, ApiKey, i16, Bytes);
 
 fn write<R: ClientRequest>(
@@ -44,7 +44,6 @@ fn write<R: ClientRequest>(
     Ok((asked, R::API, version, encode_body(version, request)?))
 }
 
-/// Writes a call.
 pub(super) fn encode(request: &PeerRequest) -> Result<Written, EncodeError> {
     match request {
         PeerRequest::Vote(request) => write(Asked::Vote, wire::VOTE, &wire::vote_request(request)),

@@ -1,4 +1,4 @@
-//! This node's broker in the eyes of the controller: registered, heard of, unfenced (KIP-631).
+//! The broker's side of registration, heartbeats and fencing (KIP-631).
 
 use super::ClusterConfig;
 use crate::{
@@ -20,16 +20,16 @@ use crate::{
     time::Instant,
 };
 
-/// How long a registration that another process of this id holds up is tried (`initial.broker.registration.timeout.ms`).
+/// How long DUPLICATE_BROKER_REGISTRATION is retried (`initial.broker.registration.timeout.ms`).
 const DUPLICATE_MS_MAX: u64 = 60_000;
 
 /// The registration of this incarnation.
 ///
-/// | stage | what | leads on |
+/// | stage | meaning | ends with |
 /// | --- | --- | --- |
-/// | idle | the cluster or its id is not known yet | [`Registration::begin`] |
-/// | asked | the controller is asked for an epoch | the answer, or the record itself, whichever is here first |
-/// | registered | heartbeats say how much of the metadata is read here | the record that unfences |
+/// | idle | the cluster id is not known yet | [`Registration::begin`] |
+/// | requested | BrokerRegistration is in flight | the response or the record, whichever arrives first |
+/// | registered | heartbeats report the replayed metadata offset | the record that unfences |
 #[derive(Debug)]
 pub(super) struct Registration {
     node_id: NodeId,
@@ -39,28 +39,28 @@ pub(super) struct Registration {
     was_clean: bool,
     has_begun: bool,
     refused_since: Option<Instant>,
-    /// The epoch of the incarnation before, as the metadata read so far knows it.
+    /// The previous incarnation's epoch, according to the metadata replayed so far.
     previous: Option<i64>,
     epoch: Option<i64>,
-    /// Whether the metadata read here holds this registration.
+    /// Whether this node has replayed this registration.
     is_read: bool,
     is_unfenced: bool,
     heartbeat_due: Option<Instant>,
     wants_shut_down: bool,
     may_stop: bool,
     is_disk_stalled: bool,
-    /// When the controller last said that this broker is unfenced; `None` once it has said otherwise.
+    /// The time of the last heartbeat response; `None` if it reported the broker as fenced.
     unfenced_at: Option<Instant>,
 }
 
-/// What the metadata says of this broker's registration now that it did not say before.
+/// A change to this broker's registration in the committed metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    /// Registered: the partitions assigned to it may be taken up.
+    /// The broker may start its assigned partitions.
     Registered,
-    /// It may lead and be in sync.
+    /// The broker may lead and join ISRs.
     Unfenced,
-    /// Another incarnation took its place, or somebody unregistered it.
+    /// Another incarnation registered, or the broker was unregistered.
     Replaced,
 }
 
@@ -89,7 +89,7 @@ impl Registration {
             rack: config.broker.rack.clone().map(KafkaString::from),
             features: supported_features(),
             log_dirs: vec![config.meta.directory_id.into()],
-            // The marker of a clean stop names the epoch that it vouches for; the controller knows whether that was the last.
+            // The controller compares the clean-shutdown marker's epoch with the latest registration.
             previous_broker_epoch: config.clean_epoch,
             ..BrokerRegistrationRequestData::default()
         };
@@ -113,7 +113,7 @@ impl Registration {
         }
     }
 
-    /// Makes the request, once.
+    /// Returns the registration request on the first call only.
     pub(super) fn begin(&mut self, cluster_id: &str) -> Option<BrokerRegistrationRequestData> {
         if std::mem::replace(&mut self.has_begun, true) {
             return None;
@@ -138,7 +138,7 @@ impl Registration {
         own.is_some()
     }
 
-    /// Takes the answer to a registration: `Ok(true)` when it is to be asked for again.
+    /// Returns `Ok(true)` if the registration must be retried.
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
@@ -146,7 +146,7 @@ impl Registration {
     ) -> Result<bool, String> {
         match ErrorCode::from_code(answer.error_code) {
             Some(ErrorCode::None) => {
-                // What was learnt while it was appended here may have been lost with this node's leadership.
+                // An epoch taken from a local append may have been lost with this node's leadership.
                 self.epoch = Some(answer.broker_epoch);
                 self.heartbeat_due = Some(Instant::ORIGIN);
                 Ok(false)
@@ -171,12 +171,13 @@ impl Registration {
         }
     }
 
-    /// Asks again for what was refused or not answered.
+    /// Returns the request for a retry.
     pub(super) fn request(&self) -> BrokerRegistrationRequestData {
+        assert!(self.has_begun, "a retry follows a first attempt");
         self.request.clone()
     }
 
-    /// Looks at what the metadata read so far says of this broker.
+    /// Compares this broker's entry in the committed image with the last known state.
     pub(super) fn see(&mut self, broker: Option<&BrokerImage>) -> Vec<Standing> {
         let own = broker.filter(|broker| broker.incarnation_id == self.incarnation);
         let Some(own) = own else {
@@ -190,7 +191,7 @@ impl Registration {
         self.epoch = Some(own.epoch);
         if !std::mem::replace(&mut self.is_read, true) {
             self.was_clean = self.clean_epoch >= 0 && self.previous == Some(self.clean_epoch);
-            // The next heartbeat says that the registration is read: nobody need wait for it.
+            // Heartbeat immediately, since unfencing waits for it.
             self.heartbeat_due = Some(Instant::ORIGIN);
             news.push(Standing::Registered);
         }
@@ -201,7 +202,7 @@ impl Registration {
         news
     }
 
-    /// Makes a heartbeat, once the epoch is known; the next is due after this one is answered, at the latest at `due`.
+    /// Builds a heartbeat, once the epoch is known, and schedules the next for `due`.
     pub(super) fn heartbeat(
         &mut self,
         due: Instant,
@@ -237,7 +238,7 @@ impl Registration {
                 .is_none_or(|at| at.plus_millis(session_ms) <= now)
     }
 
-    /// Takes a heartbeat's answer; returns true when this broker may stop, as it wanted.
+    /// Returns true for the first response that approves a requested shutdown.
     pub(super) fn on_heartbeat(
         &mut self,
         now: Instant,
@@ -250,7 +251,7 @@ impl Registration {
         is_news
     }
 
-    /// Wants to stop, from the next heartbeat on.
+    /// Requests a controlled shutdown in every heartbeat from now on.
     pub(super) fn shut_down(&mut self) {
         self.wants_shut_down = true;
         self.heartbeat_due = Some(Instant::ORIGIN);
@@ -277,7 +278,6 @@ impl Registration {
     }
 }
 
-/// Says which metadata records this release understands, and which of the cluster's habits.
 fn supported_features() -> Vec<Feature> {
     FEATURES
         .iter()

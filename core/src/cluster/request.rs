@@ -1,4 +1,4 @@
-//! Whom the controller's replies go to.
+//! The destinations of controller responses.
 
 use std::net::IpAddr;
 
@@ -7,12 +7,12 @@ use crate::{
     request::Call,
 };
 
-/// Who waits for a reply.
+/// The client request that awaits a controller response.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// A request of the same kind.
     Call(Call),
-    /// An `IncrementalAlterConfigs` request of which this broker has refused some resources, each with its position.
+    /// An `IncrementalAlterConfigs` request, with the resources that this broker rejected and their positions.
     AlterConfigs(Call, Vec<(usize, AlterConfigsResourceResponse)>),
     /// A Metadata request whose missing topics are being created.
     Metadata(Box<(Call, MetadataRequestData)>),
@@ -21,7 +21,6 @@ pub(crate) enum ReplyTo {
 }
 
 impl ReplyTo {
-    /// Returns where the client is that asks.
     pub(super) const fn client(&self) -> IpAddr {
         match self {
             Self::Call(call) | Self::InternalTopic(call, _) | Self::AlterConfigs(call, _) => {

@@ -29,7 +29,8 @@ pub(super) struct VoterProbe {
 impl VoterProbe {
     /// Returns the request for one voter.
     pub(super) fn request(&mut self, id: ErrandId, voter: NodeId, timeout_ms: u64) -> Call {
-        self.in_flight.insert(id, voter);
+        let previous = self.in_flight.insert(id, voter);
+        assert!(previous.is_none(), "a request id is used once");
         let request = ApiVersionsRequestData::default()
             .with_client_software_name("seedlog".to_owned().into())
             .with_client_software_version("controller".to_owned().into());

@@ -1,16 +1,15 @@
-//! Tells people what is wrong with the quorum where nothing else would: a node without a leader just waits.
+//! Warns when the controller quorum has no leader, since the node would otherwise wait silently.
 
 use super::{Cluster, ClusterEvent};
 use crate::{event::Event, time::Instant};
 
-/// How long there may be no leader before that is told.
+/// The time without a leader before the first warning.
 const FIRST_MS: u64 = 5_000;
-/// How long until it is told again.
+/// The interval between warnings.
 const AGAIN_MS: u64 = 30_000;
-/// So long a leader must have been followed to count: a voter that cannot win follows the last one again for a while, gone or not.
+/// How long a leader must last to reset the timer: a voter that cannot win briefly follows the last leader again, even a dead one.
 const STEADY_MS: u64 = 6_000;
 
-/// What was seen of the quorum.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     leaderless_since: Option<Instant>,
@@ -19,7 +18,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Returns for how many seconds there has been no leader, when that is to be told.
+    /// Returns the seconds without a leader, if a warning is due.
     fn look(&mut self, now: Instant, has_leader: bool) -> Option<u64> {
         if has_leader {
             let led = *self.led_since.get_or_insert(now);
@@ -43,7 +42,7 @@ impl Watch {
 }
 
 impl Cluster {
-    /// Looks whether there is anything to tell; elections and fetches wake this node often enough.
+    /// Emits a warning if one is due. Elections and fetches wake this node often enough.
     pub(super) fn watch_quorum(&mut self, now: Instant) {
         if let Some(seconds) = self.watch.look(now, self.is_led()) {
             let places = self.raft.voters().iter().map(|voter| {
@@ -54,7 +53,7 @@ impl Cluster {
             });
             let needed = match self.raft.is_founded() {
                 true => "a majority",
-                // They name their directories to one another, once.
+                // Bootstrap needs the directory id of every voter.
                 false => "for the first start, all of them",
             };
             let mut message = format!("the controller quorum has had no leader for {seconds} s");
@@ -79,12 +78,12 @@ impl Cluster {
         }
     }
 
-    /// Returns since when there has been no controller that lasted.
+    /// Returns since when the quorum has had no stable leader.
     pub(crate) const fn leaderless_since(&self) -> Option<Instant> {
         self.watch.leaderless_since
     }
 
-    /// Returns whether there is a controller, as far as was heard lately.
+    /// Returns whether the quorum has a leader that was recently in contact.
     pub(crate) const fn is_led(&self) -> bool {
         self.raft.is_led()
     }
@@ -112,11 +111,11 @@ mod tests {
         assert_eq!(
             watch.look(at(125_000), false),
             Some(125),
-            "it was not there"
+            "a brief leader does not reset the timer"
         );
         for ms in [130_000, 136_000] {
             assert_eq!(watch.look(at(ms), true), None);
         }
-        assert_eq!(watch.look(at(160_000), false), None, "it begins anew");
+        assert_eq!(watch.look(at(160_000), false), None, "the timer restarts");
     }
 }

@@ -1,4 +1,4 @@
-//! The typed settings of a broker as a whole.
+//! Typed broker-wide settings.
 
 use std::{collections::BTreeSet, sync::LazyLock};
 
@@ -9,7 +9,6 @@ use super::{
     static_config::StaticConfig,
 };
 
-/// Kafka's name of the selector that knows racks.
 const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// Broker settings that are read often, parsed and checked.
@@ -35,13 +34,13 @@ pub struct BrokerSettings {
     pub replica_lag_time_max_ms: i64,
     /// `replica.fetch.backoff.ms`.
     pub replica_fetch_backoff_ms: i32,
-    /// `replica.fetch.max.bytes`: what a follower takes of one partition.
+    /// `replica.fetch.max.bytes`: a follower's fetch size per partition.
     pub replica_fetch_max_bytes: i32,
     /// `replica.fetch.min.bytes`.
     pub replica_fetch_min_bytes: i32,
-    /// `replica.fetch.response.max.bytes`: what a follower takes at once.
+    /// `replica.fetch.response.max.bytes`: a follower's fetch size per request.
     pub replica_fetch_response_max_bytes: i32,
-    /// `replica.socket.timeout.ms`: what a follower allows the link beyond the time that its leader may wait.
+    /// `replica.socket.timeout.ms`: a follower's timeout, on top of the fetch's maximum wait.
     pub replica_socket_timeout_ms: i32,
     /// `replica.fetch.wait.max.ms`.
     pub replica_fetch_wait_max_ms: i32,
@@ -87,8 +86,7 @@ pub struct BrokerSettings {
     pub request_timeout_ms: i32,
 }
 
-/// What applies where nobody sets anything, and the names that could change it: the machines ask for their settings again
-/// whenever these might have changed, so that is cheap where they are the defaults.
+/// The default settings and the config names that affect them. Settings are resolved often, so the all-defaults case is cached.
 static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::new(|| {
     let (fixed, none) = (StaticConfig::default(), OverrideMap::new());
     let mut reader = Reader::new(Layers::new(&fixed, &none, &none));
@@ -96,10 +94,9 @@ static DEFAULTS: LazyLock<(BTreeSet<&'static str>, BrokerSettings)> = LazyLock::
     (reader.asked, settings)
 });
 
-/// Reads values off layers.
 struct Reader<'layers> {
     layers: Layers<'layers>,
-    /// What was asked for.
+    /// The config names that were looked up.
     asked: BTreeSet<&'static str>,
 }
 
@@ -139,7 +136,7 @@ impl<'layers> Reader<'layers> {
 }
 
 impl BrokerSettings {
-    /// Reads the settings off the layers in force.
+    /// Resolves the effective settings.
     #[must_use]
     pub fn resolve(layers: &Layers<'_>) -> Self {
         let (names, settings) = &*DEFAULTS;

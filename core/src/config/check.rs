@@ -1,4 +1,4 @@
-//! What a parsed config value must satisfy, with Kafka's messages.
+//! Validators of parsed config values, with Kafka's error messages.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use super::kind::{ConfigError, ConfigValue};
 pub enum Check {
     /// Anything the type allows.
     Any,
-    /// A whole number of at least this.
+    /// An integer with this minimum.
     AtLeast(i64),
-    /// A whole number from the first to the second, both included.
+    /// An integer in this inclusive range.
     Between(i64, i64),
     /// A fraction between two bounds, both included; as text, which is how they are shown.
     Ratio {
@@ -47,7 +47,7 @@ pub enum Check {
 }
 
 impl Check {
-    /// Checks `value`; a list that a check of lists covers loses its duplicates first, as in Kafka.
+    /// Validates `value`. List validators remove duplicates first, as in Kafka.
     pub(super) fn apply(self, name: &str, value: ConfigValue) -> Result<ConfigValue, ConfigError> {
         match (self, value) {
             (Self::ListOf { values, empty }, ConfigValue::List(items)) => {

@@ -30,7 +30,6 @@ pub(crate) const GROUP_KEYS: &[ConfigKey] = &[
     key("share.session.timeout.ms", Int, None, AtLeast(1), ClusterWide, "The time without a heartbeat after which a member of the share group is removed."),
 ];
 
-/// Returns the definition of a group config.
 pub(crate) fn group_key(name: &str) -> Option<&'static ConfigKey> {
     find(GROUP_KEYS, name)
 }
@@ -65,7 +64,6 @@ pub(crate) fn group_value(
     }
 }
 
-/// Validates all overrides of one group.
 pub(crate) fn validate_group_overrides(
     layers: &Layers<'_>,
     overrides: &OverrideMap,

@@ -1,4 +1,4 @@
-//! One row of the definition tables.
+//! The definition of a config: name, type, default, validator and update mode.
 
 use super::{
     check::Check,
@@ -76,7 +76,7 @@ impl ConfigKey {
         self
     }
 
-    /// Marks a config that answers show only where it is set.
+    /// Marks a config that DescribeConfigs lists only if it is set.
     pub(super) const fn internal(mut self) -> Self {
         self.internal = true;
         self
@@ -118,7 +118,7 @@ impl ConfigKey {
         self.documentation
     }
 
-    /// Returns whether answers show the config only where it is set.
+    /// Returns whether DescribeConfigs lists the config only if it is set.
     #[must_use]
     pub const fn is_internal(&self) -> bool {
         self.internal
@@ -166,10 +166,10 @@ impl ConfigKey {
         )
     }
 
-    /// Parses and checks `text`.
+    /// Parses and validates `text`.
     ///
     /// # Errors
-    /// If the text is not of the config's type, or its check refuses the value.
+    /// If the text is not of the config's type, or fails validation.
     pub fn parse(&self, text: &str) -> Result<ConfigValue, ConfigError> {
         let value = self.kind.parse(self.name, text)?;
         if self.kind == ConfigType::Class {
@@ -233,7 +233,7 @@ mod tests {
         }
     }
 
-    /// The messages were read off a Kafka 4.3.1 broker.
+    /// The messages were captured from a Kafka 4.3.1 broker.
     #[test]
     fn refusals_are_worded_as_kafka_words_them() {
         for (name, text, message) in [

@@ -1,8 +1,8 @@
-//! Types of config values, and how text becomes a value and a value text again.
+//! Config value types, and their parsing and formatting.
 
 use std::fmt;
 
-/// The type of a config, with the number that `DescribeConfigs` answers carry.
+/// The type of a config, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigType {
     /// `true` or `false`, in any case.
@@ -26,7 +26,7 @@ pub enum ConfigType {
 }
 
 impl ConfigType {
-    /// Returns Kafka's number of the type in `DescribeConfigs` answers.
+    /// Returns the type's code in `DescribeConfigs` responses.
     #[must_use]
     pub const fn code(self) -> i8 {
         match self {
@@ -42,7 +42,7 @@ impl ConfigType {
         }
     }
 
-    /// Returns whether values of this type are hidden from answers.
+    /// Returns whether responses hide values of this type.
     #[must_use]
     pub const fn is_sensitive(self) -> bool {
         matches!(self, Self::Password)
@@ -128,7 +128,7 @@ impl fmt::Display for ConfigValue {
     }
 }
 
-/// A value that Kafka's checks refuse, in Kafka's words.
+/// An invalid config value, with Kafka's error message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ConfigError {
@@ -136,28 +136,26 @@ pub struct ConfigError {
 }
 
 impl ConfigError {
-    /// Makes an error with a message of its own.
     pub(super) fn new(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
         }
     }
 
-    /// Makes the error for one value of one config.
     pub(super) fn value(name: &str, value: impl fmt::Display, why: &str) -> Self {
         Self::new(format!(
             "Invalid value {value} for configuration {name}: {why}"
         ))
     }
 
-    /// Returns the message, as it stands in answers.
+    /// Returns the error message for responses.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message
     }
 }
 
-/// Cuts what Java's `String.trim` cuts: every character up to the space.
+/// Trims like Java's `String.trim`: every character up to U+0020.
 pub(super) fn trim(text: &str) -> &str {
     text.trim_matches(|character| character <= ' ')
 }

@@ -1,4 +1,4 @@
-//! The layers a config value can come from, and the one that counts.
+//! Resolves a config's effective value from the topic, dynamic, static and default layers.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +14,10 @@ use super::{
     synonyms::{broker_config_group, topic_synonyms},
 };
 
-/// Config values by name, as somebody set them.
+/// Explicitly set config values, by name.
 pub type OverrideMap = BTreeMap<String, String>;
 
-/// The layer a value comes from, with the number that answers carry.
+/// The layer that a value comes from, as `DescribeConfigs` reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConfigSource {
     /// Set for the topic.
@@ -55,7 +55,7 @@ pub struct EffectiveValue {
     pub source: ConfigSource,
 }
 
-/// One place where a value is set, as answers list it.
+/// One entry of a config's synonyms in a `DescribeConfigs` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SynonymValue {
     /// The name under which it is set.
@@ -66,8 +66,7 @@ pub struct SynonymValue {
     pub source: ConfigSource,
 }
 
-/// The log config of a topic where nobody sets anything, and the names of broker configs that could change it: it is asked for
-/// with every topic.
+/// The default log config and the broker configs that affect it. Cached, because every topic needs it.
 static LOG_DEFAULTS: LazyLock<(BTreeSet<&'static str>, LogConfig)> = LazyLock::new(|| {
     let synonyms = topic_keys()
         .iter()
@@ -82,7 +81,7 @@ static LOG_DEFAULTS: LazyLock<(BTreeSet<&'static str>, LogConfig)> = LazyLock::n
     (synonyms.collect(), config)
 });
 
-/// The one such config that every cluster has set from the beginning; its broker config has the same name.
+/// The only log config that every cluster sets at bootstrap; its broker config has the same name.
 const SET_AT_FOUNDING: &str = "min.insync.replicas";
 
 /// The broker-level layers of one broker.
@@ -94,7 +93,7 @@ pub struct Layers<'layers> {
 }
 
 impl<'layers> Layers<'layers> {
-    /// Makes layers from the settings at start, the dynamic defaults of all brokers and the dynamic configs of one.
+    /// Combines the static config, the cluster-wide dynamic defaults and one broker's dynamic configs.
     #[must_use]
     pub const fn new(
         fixed: &'layers StaticConfig,
@@ -123,7 +122,7 @@ impl<'layers> Layers<'layers> {
         }
     }
 
-    /// Returns the settings at start.
+    /// Returns the static config.
     #[must_use]
     pub const fn fixed(&self) -> &'layers StaticConfig {
         self.fixed
@@ -139,7 +138,6 @@ impl<'layers> Layers<'layers> {
         self.broker
     }
 
-    /// Returns whether any layer sets one of `names`.
     pub(super) fn set_any(&self, names: &BTreeSet<&'static str>) -> bool {
         [self.fixed.values(), self.cluster_default, self.broker]
             .into_iter()
@@ -147,7 +145,7 @@ impl<'layers> Layers<'layers> {
             .any(|name| names.contains(name.as_str()))
     }
 
-    /// Returns the value of broker config `name` that counts, in Kafka's plain form.
+    /// Returns the effective value of broker config `name`, formatted as Kafka does.
     #[must_use]
     pub fn broker_value(&self, name: &str) -> EffectiveValue {
         let (text, source) = self.raw_broker_value(name);
@@ -163,7 +161,7 @@ impl<'layers> Layers<'layers> {
         }
     }
 
-    /// Returns the value of broker config `name` that counts, if it is a whole number.
+    /// Returns the effective value of broker config `name`, if it is an integer.
     #[must_use]
     pub fn broker_number(&self, name: &str) -> Option<i64> {
         broker_key(name)?
@@ -172,12 +170,12 @@ impl<'layers> Layers<'layers> {
             .as_long()
     }
 
-    /// Returns all names that a description of this broker shows: the definitions, and what is set without one.
+    /// Returns the names that `DescribeConfigs` lists for this broker: defined configs, and unknown ones that are set.
     #[must_use]
     pub fn broker_names(&self) -> Vec<String> {
         let set = [self.fixed.values(), self.cluster_default, self.broker];
         let shown = |key: &&ConfigKey| {
-            // The three quota configs exist only where somebody sets them.
+            // The three quota configs are listed only if they are set.
             !key.is_internal() && !DYNAMIC_ONLY.contains(&key.name())
         };
         let mut names: Vec<String> = broker_keys()
@@ -193,7 +191,7 @@ impl<'layers> Layers<'layers> {
         names
     }
 
-    /// Returns where broker config `name` is set, strongest first, in the order and with the gaps of Kafka's answers.
+    /// Returns the synonyms of broker config `name`, highest precedence first, with the same omissions as Kafka.
     #[must_use]
     pub fn broker_synonyms(&self, name: &str, hide: bool) -> Vec<SynonymValue> {
         let group = broker_config_group(name);
@@ -230,7 +228,7 @@ impl<'layers> Layers<'layers> {
                 .and_then(ConfigKey::default_text);
             add(name, default, ConfigSource::Default);
         }
-        // Kafka drops everything above the first entry of the asked name, even values that count.
+        // Kafka drops everything before the first entry with the requested name, even effective values.
         let first = found
             .iter()
             .position(|entry| entry.name == name)
@@ -304,7 +302,7 @@ impl<'layers> Layers<'layers> {
         config
     }
 
-    /// Broker values were checked when they were set; one that a later version refuses keeps the default.
+    /// Broker values were validated when they were set; if a later release rejects one, the default applies.
     fn read_log_default(&self, config: &mut LogConfig, key: &ConfigKey) {
         let text = self.topic_default_plain(key);
         if let Some(value) = text.and_then(|text| key.kind().parse(key.name(), &text).ok()) {
@@ -315,7 +313,7 @@ impl<'layers> Layers<'layers> {
     /// Returns the log config of a topic with `overrides`.
     ///
     /// # Errors
-    /// If an override is refused by its check; unknown names are ignored.
+    /// If an override is invalid; unknown names are ignored.
     pub fn log_config(&self, overrides: &OverrideMap) -> Result<LogConfig, ConfigError> {
         self.log_defaults().with_overrides(overrides)
     }
@@ -330,7 +328,7 @@ impl<'layers> Layers<'layers> {
             if let Some(text) = values.get(name) {
                 return (Some(text), source);
             }
-            // A stronger layer hides the group's other names in weaker ones; within one layer each keeps its value.
+            // A higher layer hides a config's synonyms in lower layers; within one layer each keeps its value.
             let dynamic = source != ConfigSource::StaticBroker;
             let hides = |other: &str| {
                 values.contains_key(other) && broker_config_group(other).contains(&name)
@@ -350,7 +348,7 @@ impl<'layers> Layers<'layers> {
     }
 }
 
-/// The names whose being set may hide `name`; setting `log.flush.interval.ms` hides its own default too.
+/// Returns the configs that hide `name` when set; `log.flush.interval.ms` also hides its own fallback.
 fn broker_config_group_or_sides(name: &str) -> &'static [&'static str] {
     match name {
         "log.flush.scheduler.interval.ms" => broker_config_group("log.flush.interval.ms"),
@@ -397,7 +395,7 @@ mod tests {
         ]);
         let layers = layers.with_cluster_default(&cluster);
         assert_eq!(layers.log_defaults().retention_ms, Some(7000));
-        // Read off a Kafka 4.3.1 broker: the hours go back to their default, not to the file's value.
+        // Observed on Kafka 4.3.1: the hours revert to their default, not to the file's value.
         assert_eq!(
             layers.broker_value("log.retention.hours").text.as_deref(),
             Some("168")
@@ -420,7 +418,7 @@ mod tests {
         );
     }
 
-    /// As Kafka 4.3.1 answers, gaps included.
+    /// Matches Kafka 4.3.1, including its omissions.
     #[test]
     fn synonyms_are_listed_from_the_asked_name_on() {
         let none = OverrideMap::new();

@@ -1,4 +1,4 @@
-//! The typed config of one topic's logs: what the hot path reads.
+//! A topic's log config, parsed once for the hot path.
 
 use super::{
     key::topic_key,
@@ -6,7 +6,7 @@ use super::{
     layers::OverrideMap,
 };
 
-/// What happens to old segments.
+/// The value of `cleanup.policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Segments past retention are deleted.
@@ -15,12 +15,12 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
-/// Whose clock a record's timestamp is read off.
+/// The source of a record's timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer's clock.
     CreateTime,
-    /// The leader's, at append.
+    /// The leader's clock at append time.
     LogAppendTime,
 }
 
@@ -56,7 +56,7 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u32,
-    /// `flush.messages`: 1 is the flush rule `durable`, any other value is `replicated`.
+    /// `flush.messages`: 1 selects the flush policy `durable`, any other value `replicated`.
     pub flush_messages: i64,
     /// `flush.ms`.
     pub flush_ms: i64,
@@ -74,7 +74,7 @@ pub struct LogConfig {
     pub min_compaction_lag_ms: i64,
     /// `max.compaction.lag.ms`.
     pub max_compaction_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio`, in millionths, so that nothing is decided with fractions.
+    /// `min.cleanable.dirty.ratio` in millionths, so that no decision uses floating point.
     pub min_cleanable_dirty_ppm: u32,
     /// `cleanup.policy`.
     pub cleanup_policy: CleanupPolicy,
@@ -144,10 +144,10 @@ impl Default for LogConfig {
 }
 
 impl LogConfig {
-    /// Returns this config with a topic's own values.
+    /// Returns this config with a topic's overrides.
     ///
     /// # Errors
-    /// If a value is refused by its check; unknown names are ignored, for a newer release may have written them.
+    /// If a value is invalid. Unknown names are ignored, since a newer release may have written them.
     pub fn with_overrides(&self, overrides: &OverrideMap) -> Result<Self, ConfigError> {
         let mut config = self.clone();
         for (name, text) in overrides {
@@ -158,7 +158,7 @@ impl LogConfig {
         Ok(config)
     }
 
-    /// Returns whether a produce is answered only when the record is on disk: the flush rule `durable`.
+    /// Returns whether records are fsynced before they are acknowledged: the flush policy `durable`.
     #[must_use]
     pub const fn flushes_before_answer(&self) -> bool {
         self.flush_messages == 1
@@ -174,7 +174,6 @@ impl LogConfig {
         }
     }
 
-    /// Sets one topic config from its parsed value.
     pub(super) fn set(&mut self, name: &str, value: &ConfigValue) {
         match value {
             ConfigValue::Int(number) => self.set_number(name, i64::from(*number)),
@@ -257,7 +256,7 @@ impl LogConfig {
     }
 }
 
-/// Reads a fraction between 0 and 1 as millionths, digit by digit; what is finer than a millionth is cut.
+/// Parses a fraction between 0 and 1 as millionths, digit by digit, rounding down.
 pub(crate) fn millionths(text: &str) -> u32 {
     const ONE: u32 = 1_000_000;
     if text.contains('E') {

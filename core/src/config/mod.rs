@@ -1,12 +1,11 @@
-//! Configuration: Kafka 4.3's names, types, defaults and checks, and which layer's value counts.
+//! Configuration: Kafka 4.3's names, types, defaults, validation and precedence.
 //!
-//! What it holds: one table row per topic config and per broker config ([`topic_key`], [`broker_key`]), the parser of
-//! `server.properties` with findings for people ([`StaticConfig`]), the layers a value can come from ([`Layers`]) and
-//! the typed results that the hot path reads without parsing ([`LogConfig`], [`BrokerSettings`]).
+//! The module has the config definitions ([`topic_key`], [`broker_key`]), the validated `server.properties` with its warnings
+//! ([`StaticConfig`]), the config layers ([`Layers`]) and typed results for the hot path ([`LogConfig`], [`BrokerSettings`]).
 //!
 //! A topic's value is the first one found in: topic override, dynamic broker config, dynamic cluster-wide default,
-//! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.3.1's own definition
-//! tables. One default differs on purpose: [`DURABLE_FLUSH_MESSAGES`].
+//! `server.properties`, built-in default. Names, types, bounds and messages are those of Kafka 4.3.1's own definition tables. One
+//! default differs on purpose: [`DURABLE_FLUSH_MESSAGES`].
 
 mod broker_keys;
 mod broker_settings;

@@ -13,11 +13,10 @@ pub struct Property {
     pub line: usize,
 }
 
-/// Reads property file text in Java's format: `name=value`, `name: value` or `name value`; `#` and `!` begin a
-/// comment, a backslash at the end of a line continues it, `\t`, `\n`, `\f`, `\r` and `\uXXXX` are escapes.
+/// Parses Java's properties format: `name=value`, `name: value` or `name value`; `#` and `!` begin a comment, a backslash at the
+/// end of a line continues it, `\t`, `\n`, `\f`, `\r` and `\uXXXX` are escapes.
 ///
-/// Nothing is refused: a line without a separator is a name with an empty value, as in Java, and the checks of the
-/// settings find what is wrong with it.
+/// Parsing never fails. As in Java, a line without a separator is a name with an empty value, which is validated later.
 #[must_use]
 pub fn parse_properties(text: &str) -> Vec<Property> {
     let mut properties = Vec::new();

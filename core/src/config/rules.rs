@@ -1,4 +1,4 @@
-//! Checks that need more than one config: contradictions, and what may change while a broker runs.
+//! Validation across configs: conflicts, and restrictions on dynamic updates.
 
 use super::{
     broker_keys::broker_key,
@@ -9,10 +9,10 @@ use super::{
     synonyms::topic_synonyms,
 };
 
-/// Checks that broker configs agree with each other; `number` gives the value in force, `None` for null.
+/// Checks that broker configs are consistent; `number` returns the effective value, `None` for null.
 ///
 /// # Errors
-/// The first contradiction, worded as Kafka words it at start-up and when a change is asked for.
+/// The first conflict, with the message that Kafka gives at startup and on updates.
 pub(super) fn validate_broker_values(
     number: &dyn Fn(&str) -> Option<i64>,
 ) -> Result<(), ConfigError> {
@@ -45,7 +45,7 @@ pub(super) fn validate_broker_values(
         first("segment.jitter.ms").is_none_or(|ms| ms >= 0),
         "log.roll.jitter.ms must be greater than or equal to 0",
     )?;
-    // Any negative retention means "no limit"; only zero is senseless.
+    // Any negative retention means "no limit"; only zero is invalid.
     require(
         first("retention.ms") != Some(0),
         "log.retention.ms must be unlimited (-1) or, greater than or equal to 1",
@@ -73,10 +73,10 @@ pub(super) fn validate_broker_values(
     )
 }
 
-/// Checks the whole set of overrides that a topic would have.
+/// Validates the complete set of a topic's overrides.
 ///
 /// # Errors
-/// The first refusal, worded as Kafka words it; all of them are `INVALID_CONFIG`.
+/// The first violation, with Kafka's message; the code is always `INVALID_CONFIG`.
 pub fn validate_topic_overrides(
     layers: &Layers<'_>,
     overrides: &OverrideMap,
@@ -126,12 +126,11 @@ pub(crate) fn is_dynamic_store_setting(name: &str) -> bool {
     name != base_name(name) && SECURITY_CONFIGS.contains(&base_name(name))
 }
 
-/// Checks the whole set of dynamic configs `proposed` of one broker, or of all brokers unless `per_broker`.
-///
-/// `layers` are those in force now.
+/// Validates the complete set of `proposed` dynamic configs against the current `layers`. They are cluster-wide unless
+/// `per_broker`.
 ///
 /// # Errors
-/// The first refusal, worded as Kafka words it; all of them are `INVALID_REQUEST`.
+/// The first violation, with Kafka's message; the code is always `INVALID_REQUEST`.
 pub fn validate_dynamic_broker_configs(
     layers: &Layers<'_>,
     proposed: &OverrideMap,

@@ -1,4 +1,4 @@
-//! The settings a node is started with, checked, with findings for the person who wrote them.
+//! Validates a node's static config and collects warnings for the operator.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use super::{
 
 const AUTHORIZER_KEYS: [&str; 2] = ["allow.everyone.if.no.acl.found", "super.users"];
 
-/// Something about the settings that is worth a line at start-up, but no reason not to start.
+/// A config warning that is logged at startup and does not prevent it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Finding {
     /// The setting is not one of Kafka's.
@@ -26,7 +26,7 @@ pub enum Finding {
         /// The name that may have been meant.
         meant: Option<&'static str>,
     },
-    /// A topic config stands where broker configs belong.
+    /// A topic config was given as a broker config.
     TopicConfig {
         /// Its name.
         name: String,
@@ -38,14 +38,14 @@ pub enum Finding {
         /// Its name.
         name: String,
     },
-    /// The setting is hidden by another name of the same setting.
+    /// A synonym overrides the setting.
     Hidden {
         /// Its name.
         name: String,
-        /// The name that counts.
+        /// The synonym that takes precedence.
         by: &'static str,
     },
-    /// Acknowledged records rest on the page cache of their replicas, not on disks.
+    /// Records are acknowledged from the replicas' page caches, before an fsync.
     FlushRuleReplicated {
         /// The value of `log.flush.interval.messages`.
         value: String,
@@ -152,10 +152,10 @@ impl fmt::Debug for StaticConfig {
 }
 
 impl StaticConfig {
-    /// Checks settings; of a name given more than once the last value counts, as in Kafka.
+    /// Validates settings. The last value of a repeated name wins, as in Kafka.
     ///
     /// # Errors
-    /// All settings whose value is refused, and those that contradict each other.
+    /// All invalid values and all conflicts.
     pub fn new<I: IntoIterator<Item = (String, String)>>(
         settings: I,
     ) -> Result<Self, Vec<ConfigError>> {
@@ -196,7 +196,7 @@ impl StaticConfig {
         &self.values
     }
 
-    /// Returns what is worth saying about the settings.
+    /// Returns the warnings about the settings.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         &self.findings
@@ -335,7 +335,7 @@ fn finding_about(values: &OverrideMap, name: &str) -> Option<Finding> {
     })
 }
 
-/// Returns the known name that differs least, if the difference looks like a slip of the keyboard.
+/// Returns the closest known name, if the difference looks like a typo.
 fn nearest_name(name: &str) -> Option<&'static str> {
     // The distance costs the product of both lengths; no name of Kafka's is anywhere near this long.
     if name.len() > 100 {

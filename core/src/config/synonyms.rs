@@ -1,4 +1,4 @@
-//! Which broker configs are the defaults of which topic config, and which broker configs name the same thing.
+//! Config synonyms: the broker defaults of topic configs, and alternative names of broker configs.
 
 /// How a broker config's value becomes the value of its topic config.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,9 +73,9 @@ pub fn topic_synonyms(name: &str) -> &'static [(&'static str, Conversion)] {
     }
 }
 
-/// Returns the names under which the setting `name` may be given, strongest first; empty if it has no other name.
+/// Returns the synonyms of broker config `name`, highest precedence first; empty if it has none.
 ///
-/// A value set in a stronger layer hides all names of the group in weaker layers.
+/// A value set in a higher layer hides all its synonyms in lower layers.
 #[must_use]
 pub fn broker_config_group(name: &str) -> &'static [&'static str] {
     match name {

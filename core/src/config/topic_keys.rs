@@ -6,13 +6,13 @@ use crate::config::{
     kind::ConfigType::{Boolean, Double, Int, List, Long, String},
 };
 
-/// The default of `flush.messages` and `log.flush.interval.messages`: the flush rule `durable`.
+/// The default of `flush.messages` and `log.flush.interval.messages`: the flush policy `durable`.
 ///
-/// This is Seedlog's one deliberate difference from Kafka's defaults. Kafka leaves flushing to the operating system
-/// (the largest long); Seedlog answers a produce only when the record is on disk, unless the owner chooses otherwise.
+/// This is Seedlog's one deliberate difference from Kafka's defaults. Kafka leaves flushing to the operating system (the largest
+/// long); by default Seedlog fsyncs a record before acknowledging it.
 pub const DURABLE_FLUSH_MESSAGES: &str = "1";
 
-/// Kafka's own default of `flush.messages`: any value above 1 chooses the rule `replicated`.
+/// Kafka's default of `flush.messages`. Any value above 1 selects the flush policy `replicated`.
 pub const KAFKA_FLUSH_MESSAGES: i64 = i64::MAX;
 
 /// Sorted by name.

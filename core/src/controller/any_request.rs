@@ -37,7 +37,6 @@ pub(crate) enum AnyRequest {
     UpdateFeatures(UpdateFeaturesRequestData, i16),
 }
 
-/// The reply to an [`AnyRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum AnyReply {
     /// To [`AnyRequest::Public`]; `NotController` to any request.

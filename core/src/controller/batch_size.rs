@@ -1,4 +1,4 @@
-//! How much one batch of the metadata log holds.
+//! Measures metadata records and splits them into batches within the size limit.
 
 use super::{
     decide::RECORDS_PER_REQUEST_MAX,
@@ -6,13 +6,13 @@ use super::{
 };
 use crate::raft::BATCH_BYTES_MAX;
 
-/// More than the head of a batch takes.
+/// An upper bound on the batch header.
 const BATCH_HEAD_BYTES: usize = 64;
 
-/// More than a batch adds to each of its records.
+/// An upper bound on the overhead per record.
 const RECORD_HEAD_BYTES: usize = 32;
 
-/// How many records there are, and how many bytes they take in a batch.
+/// A record count and its encoded size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct BatchSize {
     records: usize,
@@ -32,7 +32,6 @@ impl BatchSize {
         }
     }
 
-    /// Adds two sizes.
     pub(super) const fn plus(self, other: Self) -> Self {
         Self {
             records: self.records.saturating_add(other.records),
@@ -40,7 +39,6 @@ impl BatchSize {
         }
     }
 
-    /// Returns whether one batch holds as much.
     pub(super) const fn fits(self) -> bool {
         self.records <= RECORDS_PER_REQUEST_MAX && self.bytes <= BATCH_BYTES_MAX - BATCH_HEAD_BYTES
     }
@@ -64,7 +62,7 @@ pub(super) fn fits_one_batch(records: &[Record]) -> bool {
     BatchSize::of(&records[separable_prefix(records)..]).fits()
 }
 
-/// Splits records into as few batches as hold them in their order.
+/// Splits records, in order, into as few batches as possible.
 pub(super) fn split(records: Vec<Record>) -> Vec<Vec<Record>> {
     let mut batches = Vec::new();
     let mut batch = Vec::new();

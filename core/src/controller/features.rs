@@ -73,7 +73,7 @@ pub(crate) const FEATURES: [Feature; 5] = [
     },
 ];
 
-/// What each other voter of the quorum supports; `None` if it did not respond.
+/// The features of each other voter; `None` if it did not respond.
 pub(crate) type VoterFeatures = BTreeMap<NodeId, Option<Vec<FeatureRangeV1>>>;
 
 /// Returns the levels of a feature that a node supports.

@@ -1,4 +1,4 @@
-//! What a replica of a leaderless partition reports about its log, and how two logs compare.
+//! The log summary that a replica of a leaderless partition reports, and the comparison of two such logs.
 
 use bytes::{Buf, BufMut};
 

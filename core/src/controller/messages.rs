@@ -1,4 +1,4 @@
-//! The one place where the controller names the wire's messages.
+//! Re-exports the protocol messages that the controller uses, and converts their strings and ids.
 
 pub use crate::protocol::{
     ErrorCode,
@@ -27,17 +27,14 @@ pub(super) use crate::protocol::{
 
 use crate::ids::Uuid;
 
-/// Copies text into the wire's string.
 pub(super) fn wire_string(text: &str) -> KafkaString {
     KafkaString::from(text.to_owned())
 }
 
-/// Converts an id into the wire's.
 pub(super) fn wire_uuid(id: Uuid) -> KafkaUuid {
     id.into()
 }
 
-/// Converts the wire's id into ours.
 pub(super) fn own_uuid(id: KafkaUuid) -> Uuid {
     id.into()
 }

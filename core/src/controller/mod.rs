@@ -1,11 +1,11 @@
-//! The controller: what the cluster agrees on, and who decides it.
+//! The KRaft controller: cluster metadata and the logic that changes it.
 //!
-//! - [`records`]: the facts, with frozen encodings;
-//! - [`image`]: what all facts up to an offset say; replaying one is its only change;
-//! - [`decide`]: pure functions from an image and a request to new facts and a reply;
-//! - [`Controller`]: the machine that decides while this node leads the quorum and follows while it does not.
+//! - [`records`]: the metadata records, with frozen encodings;
+//! - [`image`]: the state that results from replaying records up to an offset;
+//! - [`decide`]: pure functions from an image and a request to new records and a reply;
+//! - [`Controller`]: the state machine, active while this node leads the quorum and a standby otherwise.
 //!
-//! It knows no storage and no election: it hands out records to append and is told offsets.
+//! Storage and quorum elections are Raft's job: the controller emits records to append and receives their offsets.
 
 mod any_request;
 mod balancer;

@@ -1,4 +1,4 @@
-//! The controller requests about where replicas are.
+//! The controller requests about replica placement.
 
 use bytes::Bytes;
 

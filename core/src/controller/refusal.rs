@@ -1,4 +1,4 @@
-//! Answers that say one error everywhere: nobody decided.
+//! Builds responses that fail a whole controller request, and recognizes NOT_CONTROLLER responses.
 
 use super::{
     decide::AutoCreation,
@@ -18,8 +18,7 @@ use crate::ids::NodeId;
 /// The first version of DeleteTopics that names topics by id.
 const DELETE_BY_ID: i16 = 6;
 
-/// Makes the answer that gives a request one error, in each place where its answers have room for one; the text stands where
-/// Kafka's answers to the same request carry one.
+/// Builds a response with the same error in every error field. The message is included wherever Kafka includes one.
 pub(crate) fn refused(
     request: &ControllerRequest,
     error: ErrorCode,
@@ -86,7 +85,7 @@ pub(crate) fn refused(
     }
 }
 
-/// Says that this node is not the active controller, and who it thinks is.
+/// Returns the NOT_CONTROLLER message, with the current leader if it is known.
 pub(crate) fn wrong_controller(leader: Option<NodeId>) -> String {
     match leader {
         Some(leader) => format!("The active controller appears to be node {leader}."),
@@ -103,7 +102,7 @@ fn creation(
         name: topic.name.clone(),
         error_code,
         error_message: message.cloned(),
-        // Null would say that the client may not see them.
+        // Null would mean that the client is not authorized to see them.
         configs: Some(Vec::new()),
         ..CreatableTopicResult::default()
     });
@@ -195,7 +194,7 @@ fn election(
     }
 }
 
-/// Returns whether an answer says that whoever gave it is not the active controller.
+/// Returns whether a response came from a node that is not the active controller.
 pub(crate) fn is_of_no_controller(reply: &ControllerReply) -> bool {
     let code = ErrorCode::NotController.code();
     match reply {
@@ -226,7 +225,7 @@ pub(crate) fn is_of_no_controller(reply: &ControllerReply) -> bool {
     }
 }
 
-/// Returns whether whoever describes a quorum does not lead it.
+/// Returns whether a DescribeQuorum response came from a node that is not the leader.
 fn is_of_no_leader(reply: &DescribeQuorumResponseData) -> bool {
     let code = ErrorCode::NotLeaderOrFollower.code();
     let partitions = reply.topics.iter().flat_map(|topic| &topic.partitions);
@@ -319,7 +318,7 @@ mod tests {
                     reply.results.remove(0).error_message
                 }
                 ControllerReply::AlterConfigs(mut reply) => reply.responses.remove(0).error_message,
-                // The rest say it with the code alone, as in Kafka.
+                // The other responses carry only the code, as in Kafka.
                 _ => continue,
             };
             assert_eq!(

@@ -1,4 +1,4 @@
-//! What the controller is asked, and what it answers.
+//! The controller's requests, replies and outputs.
 
 use super::{
     decide::AutoCreation,
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::ids::{Epoch, Offset};
 
-/// A request's number, chosen by whoever asks; the reply carries it.
+/// A caller-chosen id that correlates a request with its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -40,11 +40,11 @@ pub enum ControllerRequest {
     ElectLeaders(ElectLeadersRequestData),
     /// Topics that a metadata request named and that do not exist.
     AutoCreateTopics(Vec<String>),
-    /// `DescribeQuorum`, in the version it came in: the quorum's leader answers it, which is where the active controller is.
+    /// `DescribeQuorum`, with its version. The quorum leader serves it, so it is routed to the active controller.
     DescribeQuorum(DescribeQuorumRequestData, i16),
 }
 
-/// The answer to a [`ControllerRequest`].
+/// The response to a [`ControllerRequest`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControllerReply {
     /// To `CreateTopics`.
@@ -63,27 +63,27 @@ pub enum ControllerReply {
     AlterPartition(AlterPartitionResponseData),
     /// To `ElectLeaders`.
     ElectLeaders(ElectLeadersResponseData),
-    /// To the metadata request's wish.
+    /// To [`ControllerRequest::AutoCreateTopics`].
     AutoCreateTopics(Vec<AutoCreation>),
     /// To `DescribeQuorum`.
     DescribeQuorum(DescribeQuorumResponseData),
-    /// To anything: this node is not the active controller, or ceased to be it before the decision was agreed on. The
-    /// decision may still come into force.
+    /// To any request: this node is not the active controller, or resigned before the records were committed. They may still
+    /// commit.
     NotController,
 }
 
-/// What the controller wants done.
+/// An action that the controller's caller must perform.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ControllerOutput {
     /// Append these records as one atomic batch.
     Append {
-        /// The epoch of leadership that the decision was taken in; the quorum drops it in any other.
+        /// The leader epoch in which the records were generated; they are invalid in any other.
         epoch: Epoch,
-        /// Where the first record must stand.
+        /// The offset that the first record must get.
         base_offset: Offset,
         /// The records, one offset each.
         records: Vec<Record>,
     },
-    /// Send this answer.
+    /// Send this response.
     Reply(Ticket, ControllerReply),
 }

@@ -1,4 +1,4 @@
-//! When each broker was last heard of: what the active controller knows without the cluster agreeing on it.
+//! Broker heartbeat sessions, which the active controller keeps in memory only.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::{
     time::Instant,
 };
 
-/// What the failure detector saw of a broker's process.
+/// The failure detector's evidence about a broker's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Evidence {
     /// It closed its connection.
@@ -21,7 +21,7 @@ pub(crate) enum Evidence {
 
 #[derive(Clone, Copy, Debug)]
 struct Session {
-    /// The registration that was heard of.
+    /// The broker epoch.
     epoch: i64,
     expires: Instant,
     /// Whether this controller got a heartbeat, and saw no reset since.
@@ -29,7 +29,7 @@ struct Session {
     is_inherited: bool,
     /// Whether the registration began it, and no heartbeat has followed.
     is_new: bool,
-    /// The last record that the broker said it has read.
+    /// The last metadata offset that the broker reported.
     metadata_offset: Offset,
     /// The last record of its controlled shutdown, once its partitions are moved.
     shutdown_offset: Option<Offset>,
@@ -44,7 +44,7 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Begins with a full session for every broker that is not fenced: a new controller has heard of none yet.
+    /// Gives every unfenced broker a full session, since a new controller has received no heartbeats yet.
     pub(super) fn begin(image: &MetadataImage, expires: Instant) -> Self {
         let mut sessions = Self::default();
         for broker in image.brokers().values().filter(|broker| !broker.fenced) {
@@ -56,7 +56,7 @@ impl Sessions {
         sessions
     }
 
-    /// Notes that a broker was heard of.
+    /// Renews a broker's session.
     pub(super) fn touch(
         &mut self,
         broker: NodeId,
@@ -93,7 +93,7 @@ impl Sessions {
         self.by_broker.get(&broker).is_some_and(|it| it.is_new)
     }
 
-    /// Notes, once, where the last record of a broker's controlled shutdown stands.
+    /// Records, once, the offset of the last record of a broker's controlled shutdown.
     pub(super) fn shuts_down(&mut self, broker: NodeId, offset: Offset) {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.shutdown_offset.get_or_insert(offset);
@@ -132,12 +132,11 @@ impl Sessions {
         stalled.map(|(broker, _)| *broker).collect()
     }
 
-    /// Forgets a broker.
     pub(super) fn forget(&mut self, broker: NodeId) {
         self.by_broker.remove(&broker);
     }
 
-    /// Gives brokers whose session is over until `expires`: this node slept, and what they sent may lie unread.
+    /// Extends expired sessions to `expires`: this node was paused, and may have unread heartbeats.
     pub(super) fn extend(&mut self, now: Instant, expires: Instant) {
         for session in self.by_broker.values_mut() {
             if session.expires <= now {
@@ -146,7 +145,7 @@ impl Sessions {
         }
     }
 
-    /// Returns what a decision about `broker` may rest on.
+    /// Returns the session state that request handlers need.
     pub(super) fn of(&self, image: &MetadataImage, broker: NodeId, now: Instant) -> BrokerSession {
         let session = self.by_broker.get(&broker).filter(|session| {
             image
@@ -168,7 +167,6 @@ impl Sessions {
         }
     }
 
-    /// Returns a broker whose session is over.
     pub(super) fn expired(&self, now: Instant) -> Option<NodeId> {
         let over = self
             .by_broker
@@ -177,7 +175,6 @@ impl Sessions {
         over.map(|(broker, _)| *broker)
     }
 
-    /// Returns when the next session is over.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.by_broker.values().map(|session| session.expires).min()
     }

@@ -1,4 +1,4 @@
-//! What people and checkers want to know. Events carry no duty: a driver may drop them all.
+//! Events for logs and checkers. A driver may drop them all.
 
 mod metadata;
 mod reasons;
@@ -19,13 +19,13 @@ use crate::{
 pub enum Event {
     /// Clients can connect: storage is recovered and this broker is unfenced.
     Ready,
-    /// A log opened; what recovery found and did.
+    /// A log was opened.
     LogOpened {
         /// The partition.
         partition: TopicPartition,
-        /// First offset.
+        /// The log start offset.
         start: Offset,
-        /// One past the last offset.
+        /// The log end offset.
         end: Offset,
         /// Whether the batches past the recovery point were read and checked.
         recovered: bool,
@@ -46,17 +46,17 @@ pub enum Event {
         /// The limit.
         limit: usize,
     },
-    /// Recovery cut a tail that was never known to be synced.
+    /// Recovery truncated a tail that was not known to be fsynced.
     TailCut {
         /// The partition.
         partition: TopicPartition,
         /// The segment.
         file: FilePath,
-        /// Position of the first byte cut.
+        /// The position of the first removed byte.
         at: u64,
-        /// How many bytes were cut.
+        /// The number of bytes removed.
         bytes: u64,
-        /// The log end after the cut.
+        /// The log end offset after the truncation.
         end: Offset,
     },
     /// An index was missing or wrong and was built again from the log.
@@ -72,9 +72,9 @@ pub enum Event {
         partition: TopicPartition,
         /// The file at fault.
         file: FilePath,
-        /// Position of the damage, where it is known.
+        /// The position of the corruption, if known.
         at: Option<u64>,
-        /// What is wrong.
+        /// The kind of failure.
         reason: OfflineReason,
     },
     /// A coordinator has replayed its partition and serves requests.
@@ -100,7 +100,7 @@ pub enum Event {
     },
     /// A client requested a kind of coordinator that the release does not have. This release has all, and never emits it.
     CoordinatorWanted {
-        /// Where the client is.
+        /// The client's address.
         client: std::net::IpAddr,
     },
     /// The cluster's metadata changed.
@@ -116,21 +116,21 @@ pub enum Event {
         /// The config.
         name: &'static str,
     },
-    /// The disk is full: records of a partition are refused until there is space again. Told once, until one is written.
+    /// The disk is full, so appends to a partition are rejected. Not emitted again until an append succeeds.
     DiskFull {
         /// The partition.
         partition: TopicPartition,
         /// The file that could not grow.
         file: FilePath,
     },
-    /// A folder that is no partition's of this broker was found under a partition's name: its topic was deleted while the broker was
-    /// away, or died with the deletion under way. It is kept, under another name, until somebody removes it.
+    /// A stray partition directory was renamed: its topic was deleted while the broker was down, or the broker crashed during the
+    /// deletion. It stays until an operator removes it.
     FolderPutAside {
         /// The name under which it was found.
         partition: TopicPartition,
-        /// Where it is now.
+        /// The directory's new path.
         folder: FilePath,
-        /// The topic that it names, where it was read.
+        /// The topic id in the directory, if it was read.
         topic_id: Option<Uuid>,
     },
     /// A corrupt or missing replica is renamed, and fetched again from its leader.
@@ -196,7 +196,7 @@ pub enum Event {
         file: FilePath,
         /// The position at which its valid batches end.
         at: u64,
-        /// What is wrong.
+        /// The kind of failure.
         reason: OfflineReason,
         /// False if the replica stays in service because no other can replace it.
         goes_offline: bool,
@@ -220,16 +220,16 @@ pub enum Event {
         /// Base offset of the new segment.
         base: Offset,
     },
-    /// The log start moved.
+    /// The log start offset advanced.
     LogStartMoved {
         /// The partition.
         partition: TopicPartition,
-        /// The new first offset.
+        /// The new log start offset.
         start: Offset,
-        /// Why.
+        /// The cause of the advance.
         reason: StartReason,
     },
-    /// This node decides for the cluster: it leads the controller quorum and knows all that is committed.
+    /// This node is the active controller: it leads the quorum and has replayed all committed records.
     BecameController {
         /// Its epoch.
         epoch: Epoch,
@@ -243,7 +243,7 @@ pub enum Event {
         /// The log end at that moment.
         start: Offset,
     },
-    /// A partition got a leader that may miss committed records.
+    /// An unclean leader election: the new leader may lack committed records.
     LeaderElectedUncleanly {
         /// The partition.
         partition: TopicPartition,
@@ -253,10 +253,10 @@ pub enum Event {
         leader: NodeId,
         /// Its epoch.
         epoch: Epoch,
-        /// Whether there is no other replica: then nobody can have had more than it has.
+        /// Whether it is the only replica, so that no other can have had more records.
         is_only_replica: bool,
     },
-    /// The quorum has agreed on a change of a partition, here as it is after it.
+    /// A partition change was committed; the fields hold the new state.
     PartitionChanged {
         /// The partition.
         partition: TopicPartition,
@@ -282,7 +282,7 @@ pub enum Event {
         /// The log end at that moment.
         end: Offset,
     },
-    /// A follower's log is not a prefix of its leader's and is cut.
+    /// A follower's log diverges from its leader's and is truncated.
     LogDiverged {
         /// The partition.
         partition: TopicPartition,
@@ -290,12 +290,12 @@ pub enum Event {
         epoch: Epoch,
         /// The log end before.
         end: Offset,
-        /// Where it is cut.
+        /// The truncation offset.
         to: Offset,
-        /// The high watermark before. What was below it and goes had been lost by an unclean election or a broken disk.
+        /// The previous high watermark. Records truncated below it were lost by an unclean election or a faulty disk.
         high_watermark: Offset,
     },
-    /// A leader asks the controller to change the in-sync replicas.
+    /// A leader proposes an ISR change to the controller.
     IsrProposed {
         /// The partition.
         partition: TopicPartition,
@@ -315,22 +315,22 @@ pub enum Event {
         /// The proposed ISR.
         to: Vec<NodeId>,
     },
-    /// The controller refused a change of the in-sync replicas that a leader asked for; it may have made that change already.
+    /// The controller rejected an ISR change; an earlier attempt may have applied it.
     IsrRefused {
         /// The partition.
         partition: TopicPartition,
-        /// The leader epoch in which it was asked.
+        /// The leader epoch of the request.
         epoch: Epoch,
-        /// Why.
+        /// The controller's error code.
         error: ErrorCode,
     },
-    /// A follower does not take what its leader sent.
+    /// A follower rejected the records in a Fetch response.
     PayloadRefused {
         /// The partition.
         partition: TopicPartition,
         /// The leader.
         leader: NodeId,
-        /// What is wrong.
+        /// The check that failed.
         fault: PayloadFault,
     },
     /// The high watermark moved.
@@ -347,9 +347,9 @@ pub enum Event {
         /// Whether fsynced records were unreadable. A log that lacks them goes offline when it opens.
         is_corrupt: bool,
     },
-    /// A whole log directory failed and is given up.
+    /// A log directory failed and is offline.
     LogDirFailed {
-        /// What was being done.
+        /// The path of the failed operation.
         path: FilePath,
         /// Why it failed.
         fault: StorageFault,
@@ -368,23 +368,23 @@ pub enum Event {
         /// Each voter's node id and directory id.
         voters: Vec<(NodeId, Uuid)>,
     },
-    /// Another node of the controller quorum is not what this one's settings take it for, or the other way round.
+    /// The controller quorum needs attention, for example because two nodes' settings disagree.
     QuorumWarning {
-        /// What was seen and what to do next.
+        /// The problem and its remedy.
         message: String,
     },
-    /// Bytes that an answer promised could not be read; the connection was closed.
+    /// A file range of a response could not be read; the connection was closed.
     RangeUnreadable {
         /// The file.
         file: crate::storage::FileId,
-        /// Why.
+        /// The I/O error.
         fault: StorageFault,
     },
-    /// A connection was closed by this side.
+    /// The broker closed a connection.
     ConnectionRefused {
         /// The connection.
         connection: ConnectionId,
-        /// Why, in words for the log.
+        /// The reason, for the log.
         reason: String,
     },
     /// A group started a rebalance.
@@ -485,14 +485,14 @@ pub enum Event {
         /// False while a starting node admits only super users.
         is_metadata_loaded: bool,
     },
-    /// A clean shutdown was marked, or was found at start.
+    /// The clean-shutdown marker was written, or was found at startup.
     CleanShutdown {
         /// Whether the marker was found at start and its broker epoch is plausible.
         found: bool,
     },
-    /// The broker cannot go on; the process should end with this message.
+    /// A fatal error; the process should exit with this message.
     Fatal {
-        /// What happened and what to do next.
+        /// The problem and its remedy.
         message: String,
     },
     /// A compaction pass is complete.
@@ -524,7 +524,7 @@ pub enum Event {
     FileCorrupt {
         /// The file.
         file: FilePath,
-        /// What the node does instead.
+        /// The fallback that the node uses.
         remedy: String,
     },
 }

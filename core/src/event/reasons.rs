@@ -10,9 +10,9 @@ use crate::{
 /// Why a partition went offline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfflineReason {
-    /// Bytes below the synced mark fail their check.
+    /// Data below the flushed offset is corrupt.
     Damaged,
-    /// A file below the synced mark is missing or short.
+    /// A file below the flushed offset is missing or too short.
     Missing,
     /// The storage failed.
     Fault(StorageFault),
@@ -33,13 +33,13 @@ impl fmt::Display for OfflineReason {
     }
 }
 
-/// Why a follower does not take what its leader sent.
+/// Why a follower rejects fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadFault {
-    /// The bytes are no whole batch, or its checksum does not fit.
+    /// A batch is incomplete, or its CRC does not match.
     #[error("invalid batch at offset {at}")]
     Invalid {
-        /// Where the batch should have been.
+        /// The batch's expected offset.
         at: Offset,
     },
     /// A batch does not continue the log.
@@ -50,7 +50,7 @@ pub enum PayloadFault {
         /// The batch's base offset.
         found: Offset,
     },
-    /// A batch is of an epoch that cannot stand here.
+    /// A batch's leader epoch is invalid at this offset.
     #[error("unexpected leader epoch {found} at offset {at}")]
     Epoch {
         /// The batch's base offset.
@@ -60,7 +60,7 @@ pub enum PayloadFault {
     },
 }
 
-/// Why a log start moved.
+/// Why a log start offset advanced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartReason {
     /// `retention.ms`.
@@ -69,8 +69,8 @@ pub enum StartReason {
     RetentionSize,
     /// A DeleteRecords request.
     DeleteRecords,
-    /// The leader's log begins there.
+    /// The follower adopted the leader's log start offset.
     LeaderLogStart,
-    /// A snapshot of the metadata took the place of its log's first records.
+    /// A snapshot replaced the start of the metadata log.
     Snapshot,
 }

@@ -1,4 +1,4 @@
-//! Loading and unloading.
+//! Loading and unloading of coordinator shards.
 
 use super::*;
 

@@ -242,7 +242,7 @@ impl Cluster {
         Ok(Some(step))
     }
 
-    /// Returns whether an observer has taken the place of the voter with its id, and is not a second process with that id.
+    /// Returns whether an observer has replaced the voter with its id, and is not a second process with that id.
     fn has_replaced_disk(&self, now: Instant, observer: &Voter) -> bool {
         let key = observer.key();
         let is_registered = self

@@ -23,7 +23,7 @@ const AREAS: [&[ConfigKey]; 7] = [
     security::KEYS,
 ];
 
-/// All of them by name: settings are looked up some thousand times in a start.
+/// Sorted by name, because startup does thousands of lookups.
 const BY_NAME: [&ConfigKey; COUNT] = by_name();
 
 const COUNT: usize = {

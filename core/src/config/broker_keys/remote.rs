@@ -1,4 +1,4 @@
-//! Tiered storage: known by name and type, so that a Kafka file is understood; nothing of it is built.
+//! Tiered storage configs. They are defined so that Kafka's files parse, but have no effect.
 
 use crate::config::{
     check::Check::{Any, AtLeast, NonEmpty, Ratio},

@@ -29,10 +29,9 @@ use crate::{
 /// The most UTF-16 units that a value may have.
 pub(super) const VALUE_CHARS_MAX: usize = 32_767;
 
-/// What a longer value is answered.
 pub(super) const VALUE_TOO_LONG: &str = "The configuration value cannot be added because it exceeds the maximum value size of 32767 bytes.";
 
-/// Decides on changes of configs; each resource succeeds or fails as a whole, by itself.
+/// Alters configs; each resource succeeds or fails atomically and independently.
 pub fn alter_configs(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -78,7 +77,6 @@ pub fn alter_configs(
     Decision { records, reply }.unless(request.validate_only)
 }
 
-/// One operation on one config.
 enum Operation<'request> {
     Set(&'request str),
     Delete,
@@ -164,7 +162,7 @@ fn check_shape(resource: &AlterConfigsResource) -> Result<(), ApiError> {
     ))
 }
 
-/// Reads which broker's configs are meant. That a broker hands on its own alone is seen to where it takes the request.
+/// Parses a broker resource's name. The forwarding broker has already checked that it is its own id.
 fn broker_id(name: &str) -> Result<NodeId, ApiError> {
     let message = match name.parse::<i32>() {
         Ok(id) if id >= 0 => return Ok(NodeId(id)),
@@ -202,7 +200,7 @@ fn apply(
         let mut known: BTreeSet<&str> = list.iter().copied().collect();
         list.extend(items.into_iter().filter(|item| known.insert(item)));
     } else {
-        // Each mention takes one away, the first that stands there.
+        // Each listed item removes its first occurrence.
         let mut less: BTreeMap<&str, usize> = BTreeMap::new();
         for item in items {
             *less.entry(item).or_default() += 1;

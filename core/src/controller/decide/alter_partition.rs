@@ -1,4 +1,4 @@
-//! `AlterPartition`, versions 2 and 3: a leader changes the in-sync set of its partition (KIP-497, 841, 903).
+//! `AlterPartition`, versions 2 and 3: a leader changes its partition's ISR (KIP-497, 841, 903).
 
 use std::collections::BTreeSet;
 
@@ -25,10 +25,10 @@ use crate::{
 /// The first version that names the epoch of each member.
 const MEMBER_EPOCHS_SINCE: i16 = 3;
 
-/// Decides on in-sync sets that their leaders propose; each partition succeeds or fails by itself.
+/// Handles ISR changes that a leader proposes; each partition succeeds or fails independently.
 ///
 /// # Errors
-/// If the asking broker is not registered with that epoch.
+/// If the sender is not registered with that broker epoch.
 pub fn alter_partition(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -49,7 +49,7 @@ pub fn alter_partition(
                 .ok_or(ErrorCode::UnknownTopicId)
                 .and_then(|topic| Alteration::check(image, context, topic, leader, asked, version));
             let outcome = alteration.and_then(|alteration| {
-                // A second change of the same partition in one request rests on the epoch before the first.
+                // A second change to the same partition in one request has a stale partition epoch.
                 if !altered.insert((alteration.topic.id(), asked.partition_index)) {
                     return Err(ErrorCode::InvalidUpdateVersion);
                 }
@@ -65,8 +65,8 @@ pub fn alter_partition(
                 && let Some(topic) = topic
                 && altered.insert((topic.id(), asked.partition_index))
             {
-                // The leader takes back what it proposed. A late copy of the request must not be granted then, when the member is
-                // eligible again: the partition's epoch moves on.
+                // The leader will roll back its proposal. Bump the partition epoch, so that a delayed duplicate cannot succeed
+                // once the member is eligible again.
                 let refused = PartitionChangeV1::none(topic.id(), asked.partition_index);
                 records.push(refused.into());
             }
@@ -107,7 +107,7 @@ fn answer(
     }
 }
 
-/// A member of the proposed in-sync set, with its broker epoch; -1 if the leader does not know it.
+/// A member of the proposed ISR, with its broker epoch; -1 if the leader does not know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Member {
     id: NodeId,
@@ -200,7 +200,6 @@ impl<'image> Alteration<'image> {
     }
 }
 
-/// Checks that the leader knows the partition as it is.
 fn check_epochs(
     context: &DecisionContext<'_>,
     partition: &PartitionImage,
@@ -211,7 +210,7 @@ fn check_epochs(
     if context.planted.has(Planted::B74) && leader_epoch != partition.leader_epoch {
         return Err(ErrorCode::FencedLeaderEpoch);
     }
-    // A leader that is ahead has heard of a newer controller than this one.
+    // A higher epoch means that a newer controller exists.
     if leader_epoch > partition.leader_epoch || asked.partition_epoch > partition.partition_epoch {
         return Err(ErrorCode::NotController);
     }
@@ -227,19 +226,19 @@ fn check_epochs(
     Ok(())
 }
 
-/// Checks that the proposed set makes sense, whoever its members are.
+/// Checks that the proposed ISR is well formed, apart from its members' eligibility.
 fn check_members(
     partition: &PartitionImage,
     members: &[Member],
     leader_recovering: bool,
 ) -> Result<(), ErrorCode> {
     let distinct: BTreeSet<NodeId> = members.iter().map(|member| member.id).collect();
-    // Beyond Kafka: a leader may hand over to the others that are in sync.
+    // Unlike in Kafka, a leader may hand over to the other ISR members.
     let hands_over = !distinct.is_empty() && distinct.iter().all(|id| partition.isr.contains(id));
     let makes_sense = distinct.len() == members.len()
         && distinct.iter().all(|id| partition.replicas.contains(id))
         && (distinct.contains(&partition.leader) || hands_over)
-        // Until the leader has recovered from an unclean election nobody can be in sync with it.
+        // The ISR cannot expand until the leader has recovered from an unclean election.
         && !(leader_recovering && members.len() > 1)
         && (!leader_recovering || partition.leader_recovering);
     makes_sense.then_some(()).ok_or(ErrorCode::InvalidRequest)

@@ -1,4 +1,4 @@
-//! Topics that begin because somebody asked for their metadata.
+//! Automatic topic creation for Metadata requests.
 
 use rand::Rng;
 
@@ -15,21 +15,21 @@ use crate::controller::{
     },
 };
 
-/// What to answer for a topic that was asked for and is not there.
+/// The result for a requested topic that does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AutoCreation {
     /// The topic.
     pub name: String,
-    /// The code of its metadata answer: retriable while it is being created.
+    /// The error code for the Metadata response: retriable while the topic is being created.
     pub error: ErrorCode,
-    /// Why it will not be created, for people.
+    /// The reason why the topic cannot be created.
     pub message: Option<String>,
 }
 
-/// Decides on topics that a metadata request named and that do not exist.
+/// Creates the missing topics of a Metadata request.
 ///
-/// As in Kafka, names are checked first, the topic gets the broker's default numbers, and the asker learns only that
-/// the topic is not there yet. Internal topics get the numbers of their own settings.
+/// As in Kafka, names are validated first, the topic gets the default partition count and replication factor, and the client sees
+/// only that it does not exist yet. Internal topics use their own settings.
 pub fn auto_create_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,

@@ -9,18 +9,18 @@ use crate::{
     },
 };
 
-/// What the first leader knows when the log is empty.
+/// The inputs from which the first leader builds the bootstrap records.
 #[derive(Clone, Debug)]
 pub struct BootstrapContext<'context> {
-    /// The cluster's id: drawn now, or as `meta.properties` has it, to the letter.
+    /// The cluster id: newly generated, or verbatim from `meta.properties`.
     pub cluster_id: String,
-    /// The voters that answered as empty.
+    /// The voters that reported an empty log.
     pub voters: Vec<VoterV1>,
     /// The settings of this node.
     pub layers: Layers<'context>,
 }
 
-/// Decides what a new leader writes first; nothing if the cluster has begun.
+/// Returns the bootstrap records; none if the cluster is already bootstrapped.
 #[must_use]
 pub fn bootstrap_records(image: &MetadataImage, context: &BootstrapContext<'_>) -> Vec<Record> {
     if image.cluster_id().is_some() {

@@ -1,13 +1,13 @@
 //! Heartbeats, fencing and controlled shutdown of brokers (KIP-631).
 //!
-//! | state | a heartbeat that wants nothing | wants fencing | wants to shut down |
+//! | state | plain heartbeat | `want_fence` | `want_shut_down` |
 //! | --- | --- | --- | --- |
-//! | fenced | unfenced, once it has read its own registration | fenced | may stop |
-//! | active | active | fenced | controlled shutdown while it is in sync with anything, else may stop |
-//! | controlled shutdown | may stop, once it is in sync with nothing and all others have read that | | |
+//! | fenced | unfenced, once it has replayed its registration | fenced | may stop |
+//! | active | active | fenced | controlled shutdown if it is in any ISR, else may stop |
+//! | controlled shutdown | may stop, once it is in no ISR and all other brokers have replayed that | | |
 //!
-//! In one point this is stricter than Kafka, which lets a broker stop at once if it leads nothing: here the leaders of
-//! what it follows have heard of it too, so that no produce waits for a follower that is gone.
+//! Kafka lets a broker that leads nothing stop at once. Here its leaders must first see it leave their ISRs, so that no Produce
+//! waits for a stopped follower.
 
 use std::collections::BTreeSet;
 
@@ -21,22 +21,22 @@ use crate::{
     ids::{NodeId, Uuid},
 };
 
-/// What the controller knows of a broker besides the image: it is not agreed on, and a new controller starts afresh.
+/// The controller's soft state about a broker. It is not replicated, so a new controller starts without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerSession {
-    /// The broker was heard of within the session timeout.
+    /// Whether the session has not expired.
     pub is_valid: bool,
     /// All other active brokers have read the records of this broker's controlled shutdown.
     pub shutdown_seen: bool,
 }
 
-/// A decision on a heartbeat, and what must be done to partitions after it.
+/// The result of a heartbeat, and the partition changes that must follow.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct HeartbeatDecision {
-    /// Records about the broker itself, and the answer.
+    /// The records about the broker itself, and the response.
     pub decision: Decision<BrokerHeartbeatResponseData>,
-    /// What follows for partitions, to be done in slices.
+    /// The partition sweep to run next.
     pub sweep: Option<Sweep>,
 }
 
@@ -59,7 +59,6 @@ pub(super) fn check_broker_epoch(
     )))
 }
 
-/// Makes a change of a registration.
 pub(super) fn registration_change(
     broker: &BrokerImage,
     fenced: Option<bool>,
@@ -129,7 +128,7 @@ pub fn broker_heartbeat(
     })
 }
 
-/// Returns the directories that are left if the heartbeat says that some went offline.
+/// Returns the remaining directories if the heartbeat reports offline ones.
 fn still_online(broker: &BrokerImage, request: &BrokerHeartbeatRequestData) -> Option<Vec<Uuid>> {
     let offline: BTreeSet<Uuid> = request
         .offline_log_dirs
@@ -146,7 +145,6 @@ fn still_online(broker: &BrokerImage, request: &BrokerHeartbeatRequestData) -> O
     (left.len() < broker.log_dirs.len()).then_some(left)
 }
 
-/// What a broker may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum BrokerState {
     Fenced,
@@ -187,9 +185,7 @@ fn next_state(
     }
 }
 
-/// Decides on the fencing of a broker that is registered and not fenced yet; nothing happens to any other.
-///
-/// [`Sweep::Unfit`] follows.
+/// Returns the record that fences a broker; `None` if it is unregistered or already fenced. [`Sweep::Unfit`] must follow.
 #[must_use]
 pub fn fence_broker(image: &MetadataImage, id: NodeId) -> Option<Record> {
     let broker = image.broker(id).filter(|broker| !broker.fenced)?;

@@ -22,7 +22,6 @@ impl ConfigTarget {
     /// Kafka's other resource types, of which there are no resources here: broker loggers and client metrics.
     pub(crate) const OTHER_CODES: [i8; 2] = [8, 16];
 
-    /// Returns Kafka's number of the type.
     pub(crate) const fn code(self) -> i8 {
         match self {
             Self::Topic => ResourceKind::Topic.code(),
@@ -35,7 +34,6 @@ impl ConfigTarget {
         Self::ALL.into_iter().find(|target| target.code() == code)
     }
 
-    /// Returns the configs that are set for a resource of this type.
     pub(super) fn configs<'a>(self, image: &'a MetadataImage, name: &str) -> &'a OverrideMap {
         match self {
             Self::Topic => image.topic_configs(name),

@@ -21,7 +21,7 @@ use crate::{
     ids::NodeId,
 };
 
-/// Decides on more partitions for topics that there are; each topic succeeds or fails by itself.
+/// Adds partitions to existing topics; each topic succeeds or fails independently.
 pub fn create_partitions(
     image: &MetadataImage,
     rng: &mut dyn Rng,

@@ -24,12 +24,9 @@ use crate::{
     ids::Uuid,
 };
 
-/// The most partitions that one request may ask for.
 const PARTITIONS_PER_REQUEST_MAX: i64 = 10_000;
 
-/// Decides on new topics.
-///
-/// Each topic succeeds or fails by itself; a request that asks for too much, or gives no time, fails as a whole.
+/// Creates topics. Each succeeds or fails independently, but too many partitions or an expired timeout fail the whole request.
 pub fn create_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -90,7 +87,7 @@ pub fn create_topics(
     .unless(request.validate_only)
 }
 
-/// Splits the names into those that stand once and those that stand more often.
+/// Splits the names into unique and repeated ones.
 fn split_duplicates(request: &CreateTopicsRequestData) -> (BTreeSet<&str>, BTreeSet<&str>) {
     let mut distinct = BTreeSet::new();
     let mut duplicated = BTreeSet::new();
@@ -111,7 +108,7 @@ fn partitions_asked_for(topics: &[&CreatableTopic], default: i32) -> i64 {
         i64::from(if topic.num_partitions == -1 {
             default
         } else {
-            // A number that is refused costs its look, too.
+            // An invalid partition count still costs work.
             topic.num_partitions.max(1)
         })
     };
@@ -145,7 +142,7 @@ fn failure(name: &str, error: &ApiError) -> CreatableTopicResult {
     }
 }
 
-/// One request's topics, one after the other.
+/// The state of one CreateTopics request.
 struct Creation<'request> {
     image: &'request MetadataImage,
     context: &'request DecisionContext<'request>,
@@ -193,7 +190,7 @@ impl Creation<'_> {
             }
             .into(),
         );
-        // Configs stand before partitions: who opens a log knows its config.
+        // Config records precede partition records, so that a broker opens each log with its config.
         for (config, value) in overrides {
             let record = ConfigV1 {
                 resource_type: ResourceKind::Topic.code(),
@@ -225,7 +222,7 @@ impl Creation<'_> {
         }
     }
 
-    /// Checks the configs and returns them; of a name given twice the last value counts.
+    /// Validates and returns the configs; the last value of a repeated name wins.
     fn check_configs(&self, topic: &CreatableTopic) -> Result<OverrideMap, ApiError> {
         let mut overrides = OverrideMap::new();
         let mut nulls = Vec::new();
@@ -372,7 +369,7 @@ impl Creation<'_> {
     }
 }
 
-/// Draws an id whose text can be given to a command line: it does not begin with a dash.
+/// Generates an id that does not begin with a dash, so that it can be a command-line argument.
 pub(super) fn random_id(rng: &mut dyn Rng) -> Uuid {
     loop {
         let mut bytes = [0; 16];

@@ -15,7 +15,7 @@ use crate::{
     ids::Uuid,
 };
 
-/// Decides on the end of topics, named or given by id.
+/// Deletes topics by name or by id.
 pub fn delete_topics(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -72,7 +72,7 @@ fn refuse_all(
     })
 }
 
-/// One request's topics on their way from what was written to what is meant.
+/// Resolves the names and ids of one request to topics.
 #[derive(Default)]
 struct Deletion {
     names: BTreeSet<String>,
@@ -169,7 +169,7 @@ impl Deletion {
                 continue;
             };
             let id = topic.id();
-            // Named once by id and once by name: neither is done, for the caller cannot mean both.
+            // A topic given both by id and by name is a duplicate, and is not deleted.
             if self.duplicate_ids.contains(&id) || self.topics.insert(id, name.clone()).is_some() {
                 self.duplicate_ids.insert(id);
                 self.topics.remove(&id);

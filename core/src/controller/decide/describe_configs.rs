@@ -1,4 +1,4 @@
-//! `DescribeConfigs`, versions 1 to 4: a read, answered by every broker from its own image.
+//! `DescribeConfigs`, versions 1 to 4. Every broker serves it from its own image.
 
 use std::collections::BTreeSet;
 
@@ -23,11 +23,9 @@ use crate::{
     ids::NodeId,
 };
 
-/// A resource that is named twice is described twice (as in Kafka), but not without end: a few bytes of request make a hundred kilobytes
-/// of answer.
+/// As in Kafka, a repeated resource is described again. The limit exists because each repeat can add 100 KB to the response.
 const REPEATS_MAX: u32 = 100;
 
-/// Kafka's number of a type that it does not know.
 const TYPE_UNKNOWN: i8 = 0;
 
 /// Kafka's number of the source `DYNAMIC_GROUP_CONFIG`.
@@ -44,7 +42,7 @@ pub fn describe_configs(
         ConfigTarget::from_code(resource.resource_type).is_some()
             || ConfigTarget::OTHER_CODES.contains(&resource.resource_type)
     };
-    // Kafka throws the whole request away for one type that it does not know.
+    // Kafka fails the whole request if one resource type is unknown.
     let results = if request.resources.iter().all(known) {
         let description = Description {
             image,
@@ -84,7 +82,7 @@ pub fn describe_configs(
     }
 }
 
-/// The message that stands for the code alone.
+/// Kafka's default message for this error code.
 const INVALID_REQUEST: &str = "This most likely occurs because of a request being malformed by the client library or the message was sent to an \
      incompatible broker. See the broker logs for more details.";
 
@@ -315,7 +313,7 @@ fn synonym(entry: &SynonymValue) -> DescribeConfigsSynonym {
     }
 }
 
-/// The names that are asked for; an empty list asks for all, like none.
+/// The requested config names; an empty or null list means all.
 struct Wanted<'request>(BTreeSet<&'request str>);
 
 impl<'request> Wanted<'request> {
@@ -337,7 +335,7 @@ fn broker_definition(name: &str) -> Option<&'static ConfigKey> {
     })
 }
 
-/// What has no definition may be a secret.
+/// An unknown config may be a secret.
 fn hidden(key: Option<&ConfigKey>) -> bool {
     key.is_none_or(|key| key.kind().is_sensitive())
 }

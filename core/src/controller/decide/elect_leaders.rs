@@ -1,4 +1,4 @@
-//! `ElectLeaders`, versions 0 to 2: an operator asks for preferred leaders, or for any leader at all (KIP-460).
+//! `ElectLeaders`, versions 0 to 2: preferred and unclean elections that an operator requests (KIP-460).
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,9 @@ use crate::{
     ids::{NodeId, Uuid},
 };
 
-/// Decides on elections; each partition succeeds or fails by itself.
+/// Elects leaders; each partition succeeds or fails independently.
 ///
-/// Without a list of topics all partitions are meant, and those that need no election are left out of the answer.
+/// A null topic list means all partitions, and the response then omits those that need no election.
 pub fn elect_leaders(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -138,7 +138,7 @@ impl Electing<'_> {
             Election::Unclean => partition.leader != NO_LEADER,
             Election::Online | Election::Preferred => partition.has_preferred_leader(),
         };
-        // Named twice, it has been elected already.
+        // A repeated partition has had its election already.
         if is_done || !self.elected.insert((topic.id(), partition_id)) {
             let message = "Leader election not needed for topic partition.";
             return Err(ApiError::new(ErrorCode::ElectionNotNeeded, message));
@@ -165,8 +165,8 @@ impl Electing<'_> {
         Ok(())
     }
 
-    /// Returns who may lead although the disk with its replica was replaced. Nothing is left there, so nobody but an operator
-    /// gives up on the replicas that are away.
+    /// Returns a replica that may lead although its disk was replaced. It is empty, so only an operator may choose it over waiting
+    /// for the offline replicas.
     fn last_resort(&self, partition: &PartitionImage) -> Option<NodeId> {
         let is_active = |id: &NodeId| self.image.broker(*id).is_some_and(BrokerImage::is_active);
         let mut replicas = partition.replicas.iter().copied();

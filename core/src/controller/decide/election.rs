@@ -27,14 +27,13 @@ use crate::{
     planted::{Planted, PlantedSet},
 };
 
-/// Who may be elected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Election {
-    /// Whoever keeps the partition online without a loss; the present leader if it can stay.
+    /// Any replica that can lead without data loss, preferring the current leader.
     Online,
     /// As [`Self::Online`], but the preferred replica if it can lead.
     Preferred,
-    /// As [`Self::Online`], and if nobody can lead without a loss, anybody.
+    /// As [`Self::Online`], but falls back to any live replica.
     Unclean,
 }
 
@@ -57,27 +56,24 @@ pub(super) struct Proposal<'image> {
     pub(super) reports: Option<&'image LogReports>,
     /// Whether the leader proposes this ISR, which shows that it is alive.
     pub(super) is_from_leader: bool,
-    /// What the partition is.
     pub(super) partition: &'image PartitionImage,
-    /// What its in-sync set shall be.
+    /// The proposed ISR.
     pub(super) isr: Vec<NodeId>,
-    /// Whether its leader shall be recovering.
+    /// The proposed leader recovery state.
     pub(super) leader_recovering: bool,
-    /// A replica that may have lost what it had.
+    /// A replica that may have lost records.
     pub(super) restarted_uncleanly: Option<NodeId>,
-    /// Who may be elected.
     pub(super) election: Election,
-    /// Who leads, uncleanly, where an unclean election finds nobody fit.
+    /// The leader to use if an unclean election finds no usable replica.
     pub(super) last_resort: Option<NodeId>,
-    /// The least in-sync set that commits records.
+    /// The effective `min.insync.replicas`.
     pub(super) min_isr: usize,
     /// Whether a broker may lead the partition at all.
     pub(super) may_lead: &'image dyn Fn(NodeId) -> bool,
 }
 
 impl<'image> Proposal<'image> {
-    /// Proposes to look at the leader anew; members that cannot lead leave the in-sync set, all at once, so that a set
-    /// of which nobody is left is an eligible one as a whole.
+    /// Proposes a new election. Members that cannot lead leave the ISR together, so that all become ELR members if none remains.
     pub(super) fn new(
         (image, context): (&'image MetadataImage, &DecisionContext<'_>),
         partition: &'image PartitionImage,
@@ -110,13 +106,12 @@ impl<'image> Proposal<'image> {
         }
     }
 
-    /// Proposes that `broker` leaves the in-sync set.
     pub(super) fn without(mut self, broker: NodeId) -> Self {
         self.isr.retain(|id| *id != broker);
         self
     }
 
-    /// Decides what the proposal changes; `None` if nothing.
+    /// Returns the resulting change, if any.
     pub(super) fn decide(&self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeV1> {
         let partition = self.partition;
         let mut change = PartitionChangeV1::none(topic_id, partition_id);
@@ -133,8 +128,8 @@ impl<'image> Proposal<'image> {
                 change.directories = moved_directories(self.image, partition, &isr);
             }
         }
-        // A leader elected alone may be enough for the min ISR, if that was lowered while there was no leader: from
-        // here on the others fall behind.
+        // The new leader alone may satisfy a min ISR that was lowered while the partition was leaderless. The others then fall
+        // behind.
         if isr.len() >= self.min_isr {
             elr.clear();
         }
@@ -181,7 +176,7 @@ impl<'image> Proposal<'image> {
             .collect()
     }
 
-    /// Returns the eligible leader replicas beside the proposed in-sync set.
+    /// Returns the ELR for the proposed ISR.
     fn eligible(&self) -> Vec<NodeId> {
         if self.isr.len() >= self.min_isr {
             return Vec::new();

@@ -105,7 +105,7 @@ pub(super) fn compare(proposal: &Proposal<'_>, key: (Uuid, i32)) -> Comparison {
     let mut reports = Vec::new();
     let mut silent = Vec::new();
     for &id in &partition.replicas {
-        // A replica with a new directory id counts for nothing, but one that was restored may have the best log.
+        // A replica with a new directory id proves nothing, but one that was restored may have the best log.
         let report = image
             .broker(id)
             .filter(|broker| broker.is_active() && !image.is_reported_offline(partition, id))
@@ -148,7 +148,7 @@ fn best(
     unclean_epoch: Epoch,
 ) -> Option<(NodeId, bool)> {
     let rank = |id: &NodeId, log: &LogReport| {
-        // An unclean election gave up what was committed before it.
+        // An unclean election may have discarded earlier committed records.
         let has_committed = reports.iter().all(|(other_id, other)| {
             let committed = other.high_watermark;
             // The holders lost those records and went on. Going back would lose everything that they have committed since.

@@ -1,7 +1,7 @@
-//! What a change of `min.insync.replicas` does to eligible leader replicas.
+//! Clears the ELRs that a change of `min.insync.replicas` invalidates.
 //!
-//! An ELR member has every committed record until the ISR is large enough to commit without it. Kafka clears the ELR on any change,
-//! after which one power loss can take committed records.
+//! An ELR member has every committed record until the ISR is large enough to commit without it. Kafka clears the ELR on any
+//! change, after which one power loss can take committed records.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
-//! What the controller decides: pure functions from (image, request) to (records, reply).
+//! The controller's request handlers: pure functions from (image, request) to (records, reply).
 //!
-//! Nothing here changes anything. The caller appends the records, replays them, and sends the reply when they are
-//! committed; an old leader and a new one therefore agree by construction. Codes and messages are those of Kafka
-//! 4.3.1's controller.
+//! The caller appends the records, replays them, and sends the reply when they are committed; an old leader and a new one
+//! therefore agree by construction. Error codes and messages are those of Kafka 4.3.1's controller.
 
 pub(crate) mod acls;
 mod alter_configs;
@@ -85,24 +84,24 @@ use crate::{
 /// The most records that one request may lead to, so that they fit one atomic batch.
 pub const RECORDS_PER_REQUEST_MAX: usize = 10_000;
 
-/// What a request that would lead to more is answered.
+/// The error message for a request that exceeds that limit.
 pub const EXCESSIVELY_LARGE: &str = "Unable to perform excessively large batch operation. The limit is 10000 metadata records (one per topic, partition and config) or 8 MiB per request.";
 
-/// So many entries of one answer say in words what is wrong: the words are longer than what names an entry in a request.
+/// The most entries of one response that get an error message, since a message is larger than the request entry that causes it.
 pub const MESSAGES_PER_ANSWER_MAX: usize = 1_000;
 
-/// A decision: facts to agree on, and the answer to send once they are agreed on.
+/// The records to append, and the response to send once they are committed. Kafka calls this a `ControllerResult`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct Decision<R> {
-    /// The facts, to be appended as one atomic batch.
+    /// The records, to be appended as one atomic batch.
     pub records: Vec<Record>,
-    /// The answer.
+    /// The response to the request.
     pub reply: R,
 }
 
 impl<R> Decision<R> {
-    /// Makes a decision that changes nothing.
+    /// Creates a decision without records.
     pub const fn answer(reply: R) -> Self {
         Self {
             records: Vec::new(),
@@ -110,7 +109,7 @@ impl<R> Decision<R> {
         }
     }
 
-    /// Drops the facts: the answer of a request that only asks whether it would succeed.
+    /// Drops the records if the request is `validate_only`.
     pub fn unless(mut self, validate_only: bool) -> Self {
         if validate_only {
             self.records.clear();
@@ -118,7 +117,7 @@ impl<R> Decision<R> {
         self
     }
 
-    /// Changes the answer.
+    /// Transforms the response.
     pub fn map<S>(self, change: impl FnOnce(R) -> S) -> Decision<S> {
         Decision {
             records: self.records,
@@ -127,42 +126,41 @@ impl<R> Decision<R> {
     }
 }
 
-/// What a decision rests on besides the image.
+/// The inputs of a decision other than the image.
 #[derive(Clone, Copy, Debug)]
 pub struct DecisionContext<'context> {
     /// This node.
     pub node_id: NodeId,
-    /// Its settings at start.
+    /// Its static config.
     pub fixed: &'context StaticConfig,
-    /// The bugs switched on in it: none in any release.
+    /// The enabled planted bugs; always empty in a release.
     pub planted: PlantedSet,
 }
 
 impl<'context> DecisionContext<'context> {
-    /// Returns the layers that values of this node come from.
+    /// Returns this node's config layers.
     #[must_use]
     pub fn layers(&self, image: &'context MetadataImage) -> Layers<'context> {
         image.layers(self.fixed, self.node_id)
     }
 
-    /// Returns the settings of this node in force.
+    /// Returns this node's effective settings.
     #[must_use]
     pub fn settings(&self, image: &MetadataImage) -> BrokerSettings {
         BrokerSettings::resolve(&image.layers(self.fixed, self.node_id))
     }
 }
 
-/// An error of the protocol, with Kafka's message where it has one of its own.
+/// A protocol error code, with Kafka's message if it has a specific one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
     /// The code.
     pub code: ErrorCode,
-    /// The message, `None` where the answer carries null.
+    /// The message; `None` is sent as null.
     pub message: Option<String>,
 }
 
 impl ApiError {
-    /// Makes an error with a message.
     pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -170,7 +168,7 @@ impl ApiError {
         }
     }
 
-    /// Makes an error whose answer carries no message.
+    /// Creates an error without a message.
     pub(super) const fn bare(code: ErrorCode) -> Self {
         Self {
             code,

@@ -1,4 +1,4 @@
-//! New partitions: checks of manual assignments, and the records.
+//! Validates manual assignments and builds the records of new partitions.
 
 use super::{ApiError, ErrorCode};
 use crate::{
@@ -90,8 +90,7 @@ pub(super) fn partition_record(
     Some(record.into())
 }
 
-/// Returns where the replicas are, if that changes: a member of the in-sync set that came back with another disk is in sync
-/// on that one.
+/// Returns the replicas' directory ids if they change, which happens when a replica rejoins the ISR on a new disk.
 pub(super) fn moved_directories(
     image: &MetadataImage,
     partition: &PartitionImage,

@@ -1,24 +1,22 @@
-//! Where the replicas of new partitions go: round robin over racks and within racks, leaders on live brokers only.
+//! Assigns the replicas of new partitions, round robin across and within racks.
 //!
-//! The rules are those of Kafka's striped placer: no two replicas of a partition on one broker; the first replica, the
-//! leader, on a broker that is not fenced; racks in turn, starting one further with each partition; within a rack the
-//! live brokers before the fenced ones. A broker that is about to stop gets nothing; once it has stopped it is fenced like
-//! any other. Where to begin is drawn once per request. One thing is done better: where the
-//! number of racks divides that of a rack's brokers, Kafka's stripes give the same few brokers all leaders.
+//! It follows Kafka's `StripedReplicaPlacer`: at most one replica per broker; the first replica on an unfenced broker; racks in
+//! turn, starting one further with each partition; within a rack, unfenced brokers first. A broker in controlled shutdown gets no
+//! replicas until it has stopped and is fenced. The starting point is random per request. Unlike in Kafka, leaders stay even when
+//! the number of racks divides the number of brokers in a rack.
 
 use rand::Rng;
 
 use super::{ApiError, ErrorCode};
 use crate::{controller::image::MetadataImage, ids::NodeId};
 
-/// Brokers that are handed out in turn, each at most once a round.
+/// A round robin that yields each broker at most once per round.
 #[derive(Debug, Default)]
 struct Ring {
     brokers: Vec<NodeId>,
-    /// Where the next round begins in which the first broker leads. Counted apart from the other rounds, so that
-    /// leaders are even whatever the numbers of racks and brokers are.
+    /// The start of the next round that picks a leader. A separate cursor keeps leaders even for any number of racks and brokers.
     leading: usize,
-    /// Where the next other round begins.
+    /// The start of the next round that picks only followers.
     following: usize,
     start: usize,
     index: usize,
@@ -65,7 +63,7 @@ pub(super) struct Placer {
 }
 
 impl Placer {
-    /// Looks at the brokers that may be placed upon and draws where to begin.
+    /// Collects the usable brokers and picks a random starting point.
     pub(super) fn new(image: &MetadataImage, rng: &mut dyn Rng) -> Self {
         let mut racks: Vec<Rack> = Vec::new();
         let (mut brokers, mut live) = (0, 0);
@@ -114,7 +112,7 @@ impl Placer {
         }
     }
 
-    /// Checks that partitions with so many replicas can be placed at all.
+    /// Checks that the replication factor can be satisfied.
     pub(super) fn check(&self, replication_factor: i16) -> Result<usize, ApiError> {
         let refuse =
             |message: String| Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
@@ -142,7 +140,7 @@ impl Placer {
 
     /// Places the next partition; `replicas` has passed [`Self::check`].
     pub(super) fn place(&mut self, replicas: usize, rng: &mut dyn Rng) -> Vec<NodeId> {
-        // Every live broker has led once: draw anew, so that the same sets do not come again and again.
+        // Every live broker has led once. Reshuffle, so that the same replica sets do not repeat.
         if self.live > 1 && self.round > 0 && self.round.is_multiple_of(self.live) {
             self.shuffle(rng);
         }
@@ -162,8 +160,7 @@ impl Placer {
                 break;
             }
         }
-        // The leader's rack has given one already: it is passed over once. Each sweep over all racks places at least
-        // one more replica, or there is none left.
+        // The leader's rack is skipped once. Each pass over the racks adds a replica, unless no broker is left.
         let mut at = self.offset;
         let mut misses = 0;
         while placed.len() < replicas && misses <= racks {

@@ -1,8 +1,7 @@
-//! Registration of brokers: one incarnation after the other, each with an epoch of its own (KIP-631, 858, 966).
+//! Broker registration, which gives each incarnation its own broker epoch (KIP-631, 858, 966).
 //!
-//! An incarnation takes the place of the one before it in steps: the old one is fenced, its partitions are taken from
-//! it, a bounded number at a time, and only then does the new one get its epoch. Each step is read off the image, so
-//! that a controller which takes over, or the broker which asks again, goes on where the log ends.
+//! The previous incarnation is first fenced and removed from its partitions, a bounded number at a time. Only then does the new
+//! one get an epoch. Each step is derived from the image, so the work resumes after a controller failover or a retry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,17 +22,17 @@ use crate::{
     planted::Planted,
 };
 
-/// How far a registration has come.
+/// The next step of a registration.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub enum RegistrationStep {
-    /// The incarnation before it is not out of the way yet: agree on these records and decide again.
+    /// The previous incarnation still needs cleanup: append these records and call again.
     Cleanup(Vec<Record>),
     /// The broker is registered.
     Registered(Decision<BrokerRegistrationResponseData>),
 }
 
-/// Decides on the next step of a registration; `next_offset` is where its first record will stand.
+/// Returns the next step of a registration; its first record will be at `next_offset`.
 ///
 /// # Errors
 /// If the broker may not register.
@@ -73,7 +72,7 @@ pub fn register_broker(
     }))
 }
 
-/// Decides what must be agreed on before another incarnation of a broker may have an epoch; nothing, in the end.
+/// Returns the next records that retire the previous incarnation; empty once that is done.
 fn cleanup(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -157,7 +156,7 @@ fn check_registration(
     check_features(image, request)
 }
 
-/// Checks that the broker understands what the cluster has agreed on to use.
+/// Checks that the broker supports the finalized feature levels.
 fn check_features(
     image: &MetadataImage,
     request: &BrokerRegistrationRequestData,

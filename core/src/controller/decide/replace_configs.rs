@@ -15,7 +15,6 @@ use crate::{
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Replaces the configs of each resource.
 pub(crate) fn replace_configs(
     image: &MetadataImage,
     context: &DecisionContext<'_>,

@@ -1,8 +1,8 @@
-//! What a broker's coming or going means for its partitions, a bounded slice at a time.
+//! Updates ISRs and leaders after a broker is fenced or unfenced, a bounded slice of partitions at a time.
 //!
-//! The record about the broker itself comes first, so every decision from then on knows that it is active or not; the
-//! partitions follow. Each change is whole by itself, and what is left to do can be read off the image: a controller
-//! that takes over in between goes on, and a broker that comes back in between keeps what it has not lost yet.
+//! The broker's own record comes first, so every later decision sees its new state. Each partition change is self-contained, and
+//! the remaining work is derived from the image. A new controller therefore resumes a sweep, and a broker that returns midway
+//! keeps the partitions that the sweep has not reached.
 
 use super::{
     DecisionContext,
@@ -22,14 +22,14 @@ use crate::{
 /// The most partitions that one slice looks at.
 pub const SLICE_PARTITIONS_MAX: usize = 1_000;
 
-/// What must be done to partitions after something happened to a broker.
+/// A pass over partitions that updates their ISRs or leaders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sweep {
-    /// Take a broker out of the in-sync sets that it is not fit for any more.
+    /// Remove a broker from the ISRs in which it is inactive or its replica is offline.
     Unfit(NodeId),
-    /// Elect leaders where there is none.
+    /// Elect leaders for leaderless partitions.
     Leaderless,
-    /// Give the lead back to preferred replicas.
+    /// Move leadership back to preferred replicas.
     Preferred,
 }
 
@@ -41,11 +41,11 @@ pub struct Slice {
     pub records: Vec<Record>,
     /// How many partitions were looked at.
     pub seen: usize,
-    /// Where the next slice goes on; `None` when the sweep is over.
+    /// The partition after which the next slice resumes; `None` when the sweep is complete.
     pub after: Option<(Uuid, i32)>,
 }
 
-/// Decides on the partitions that come next in a sweep, at most `limit`.
+/// Processes the next partitions of a sweep, at most `limit`.
 pub fn sweep_slice(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -105,9 +105,8 @@ pub(in crate::controller) fn sweep_slice_by(
     }
 }
 
-/// Decides on the next partitions that a broker must leave before a new incarnation of it may register.
-///
-/// One that restarted uncleanly may have lost what it had: it is not eligible any more either.
+/// Removes a broker from the next ISRs before its new incarnation registers. After an unclean shutdown it may have lost records,
+/// so it also leaves the ELRs.
 pub(super) fn restart_slice(
     image: &MetadataImage,
     context: &DecisionContext<'_>,
@@ -130,7 +129,7 @@ pub(super) fn restart_slice(
     })
 }
 
-/// Decides on each partition what `propose` has in mind for it.
+/// Evaluates the proposal that `propose` makes for each partition.
 fn decide_each(
     image: &MetadataImage,
     context: &DecisionContext<'_>,

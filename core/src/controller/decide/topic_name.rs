@@ -1,18 +1,14 @@
-//! Kafka's rules for topic names.
+//! Topic name validation, and the names of the internal topics.
 
 /// Topics that clients may not write to: group offsets, transaction states and share group states.
 pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
-/// The topic that stores groups and their offsets.
 pub(crate) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
-/// The topic that stores the state of transactional ids.
 pub(crate) const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
-/// Holds the state of share partitions.
 pub(crate) const SHARE_STATE_TOPIC: &str = "__share_group_state";
 
-/// The topic of the metadata log itself.
 pub(super) const METADATA_TOPIC_NAME: &str = "__cluster_metadata";
 
 const NAME_CHARS_MAX: usize = 249;
@@ -23,7 +19,7 @@ pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
-/// Returns why `name` cannot be a topic's, in Kafka's words; `None` if it can.
+/// Returns Kafka's error message if `name` is not a valid topic name.
 #[must_use]
 pub fn invalid_topic_name(name: &str) -> Option<String> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');

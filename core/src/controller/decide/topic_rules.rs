@@ -1,4 +1,4 @@
-//! What a topic's configs say about its in-sync sets and leaders.
+//! Resolves the topic configs that govern ISRs and leader elections.
 
 use super::DecisionContext;
 use crate::{
@@ -8,7 +8,6 @@ use crate::{
     planted::Planted,
 };
 
-/// The rules of one topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct TopicRules {
     /// `min.insync.replicas`, which each partition's replication factor caps.
@@ -17,7 +16,7 @@ pub(super) struct TopicRules {
     pub(super) unclean: bool,
 }
 
-/// Reads rules off an image, the defaults once and those of a topic once for all its partitions in a row.
+/// Caches the defaults and the latest topic's values, since a topic's partitions are visited consecutively.
 #[derive(Debug)]
 pub(super) struct RuleReader<'image> {
     image: &'image MetadataImage,
@@ -39,7 +38,6 @@ impl<'image> RuleReader<'image> {
         }
     }
 
-    /// Returns the rules of a topic.
     pub(super) fn of(&mut self, topic: &TopicImage) -> TopicRules {
         if let Some((topic_id, rules)) = self.last
             && topic_id == topic.id()
@@ -53,7 +51,7 @@ impl<'image> RuleReader<'image> {
 
     fn read(&self, topic: &TopicImage) -> TopicRules {
         let overrides = self.image.topic_configs(topic.name().as_str());
-        // An override that does not parse was refused when it was set: the defaults are the safe reading.
+        // Invalid overrides are rejected when they are set; the defaults are the safe fallback.
         let own = if overrides.is_empty() {
             None
         } else {

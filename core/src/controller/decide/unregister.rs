@@ -1,4 +1,4 @@
-//! `UnregisterBroker`: forgets a broker. Its replicas stay assigned, as in Kafka.
+//! `UnregisterBroker`: removes a registration. The broker's replicas stay assigned, as in Kafka.
 
 use super::{
     ApiError, DecisionContext, ErrorCode,

@@ -1,4 +1,4 @@
-//! Brokers in the image.
+//! Broker registrations in the metadata image.
 
 use std::collections::BTreeMap;
 
@@ -20,20 +20,20 @@ pub struct BrokerImage {
     pub incarnation_id: Uuid,
     /// Its advertised addresses.
     pub endpoints: Vec<EndpointV1>,
-    /// Where it stands.
+    /// Its `broker.rack`.
     pub rack: Option<String>,
     /// Its log directories that are online.
     pub log_dirs: Vec<Uuid>,
-    /// What it supports.
+    /// The feature levels that it supports.
     pub features: Vec<FeatureRangeV1>,
-    /// Whether it may not lead or be placed upon.
+    /// Whether it is fenced, and so cannot lead or join an ISR.
     pub fenced: bool,
-    /// Whether it is on its way out.
+    /// Whether it is in controlled shutdown.
     pub in_controlled_shutdown: bool,
 }
 
 impl BrokerImage {
-    /// Returns whether the broker may lead and be in sync.
+    /// Returns whether the broker may lead and join ISRs.
     #[must_use]
     pub const fn is_active(&self) -> bool {
         !self.fenced && !self.in_controlled_shutdown
@@ -42,7 +42,7 @@ impl BrokerImage {
     /// Returns whether a log directory is online, as far as is known: one not chosen yet counts as online.
     #[must_use]
     pub fn is_online(&self, directory: Uuid) -> bool {
-        // Kafka's reserved ids: 0 stands for one that is being moved, 1 for one not assigned, 2 for one that is lost.
+        // Kafka's reserved directory ids: 0 is MIGRATING, 1 is UNASSIGNED and 2 is LOST.
         match u128::from_be_bytes(directory.0) {
             0 | 1 => true,
             2 => false,
@@ -81,7 +81,6 @@ impl BrokerImage {
     }
 }
 
-/// All registered brokers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Brokers {
     by_id: BTreeMap<NodeId, BrokerImage>,

@@ -7,7 +7,7 @@ use crate::{
     controller::records::ConfigV1,
 };
 
-/// What a config belongs to, with Kafka's number of the kind.
+/// The type of a config resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResourceKind {
     /// A topic.
@@ -17,7 +17,7 @@ pub enum ResourceKind {
 }
 
 impl ResourceKind {
-    /// Returns Kafka's number of the kind.
+    /// Returns the type's code in the protocol.
     #[must_use]
     pub const fn code(self) -> i8 {
         match self {
@@ -26,7 +26,7 @@ impl ResourceKind {
         }
     }
 
-    /// Returns the kind of a number.
+    /// Returns the type with this protocol code.
     #[must_use]
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
@@ -40,7 +40,7 @@ impl ResourceKind {
 /// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigResource {
-    /// What it is.
+    /// The resource type.
     pub kind: ResourceKind,
     /// A topic's name, a broker's id, or empty for all brokers.
     pub name: String,
@@ -85,10 +85,8 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// No configs at all.
 pub(super) static NO_CONFIGS: OverrideMap = OverrideMap::new();
 
-/// All dynamic configs.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct Configs {
     by_resource: BTreeMap<ConfigResource, Arc<OverrideMap>>,

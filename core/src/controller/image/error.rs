@@ -5,7 +5,7 @@ use crate::{
     ids::{NodeId, Uuid},
 };
 
-/// Why a record does not fit the image.
+/// Why a record cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
@@ -35,7 +35,7 @@ pub enum ReplayError {
         /// The id in the record.
         found: String,
     },
-    /// A topic begins twice, or under a name that is taken.
+    /// A topic with this id or name already exists.
     #[error("topic {name} ({topic_id}) already exists")]
     TopicExists {
         /// The topic.
@@ -43,21 +43,21 @@ pub enum ReplayError {
         /// Its name.
         name: String,
     },
-    /// A record is about a topic that there is not.
+    /// A record refers to an unknown topic.
     #[error("there is no topic {topic_id}")]
     NoTopic {
         /// The topic.
         topic_id: Uuid,
     },
-    /// A partition is not the next one, or there is none to change.
+    /// A new partition has the wrong index, or a changed one does not exist.
     #[error("invalid record for partition {partition_id} of topic {topic_id}")]
     Partition {
         /// The topic.
         topic_id: Uuid,
-        /// Which partition of it.
+        /// The partition index.
         partition_id: i32,
     },
-    /// A record is about a registration that there is not.
+    /// A record refers to an unknown broker registration.
     #[error("broker {broker_id} is not registered with epoch {broker_epoch}")]
     Broker {
         /// The broker.
@@ -68,7 +68,7 @@ pub enum ReplayError {
     /// A config belongs to a kind of resource that this build does not know.
     #[error("there is no config resource of type {code}")]
     Resource {
-        /// The number of the kind.
+        /// The resource type's code.
         code: i8,
     },
 }

@@ -1,4 +1,4 @@
-//! Which partitions a broker matters to: the cost of its coming and going does not grow with all the others.
+//! Indexes partitions by broker, so that fencing a broker costs time only for its own partitions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,19 +8,18 @@ use std::{
 use super::partition::{NO_LEADER, PartitionImage};
 use crate::ids::{NodeId, Uuid};
 
-/// A partition: its topic and which partition of it.
+/// A topic id and a partition index.
 pub(super) type Key = (Uuid, i32);
 
 type ByBroker = BTreeMap<NodeId, BTreeSet<Key>>;
 
-/// The look-ups, kept in step with the partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionIndex {
-    /// The partitions that a broker is in sync with; those without a leader stand under [`NO_LEADER`].
+    /// Partitions by ISR member; leaderless ones are listed under [`NO_LEADER`].
     in_sync: ByBroker,
-    /// The partitions that a broker is an eligible leader of.
+    /// Partitions by ELR member.
     eligible: ByBroker,
-    /// The partitions that another replica leads than the preferred one.
+    /// The partitions whose leader is not the preferred replica.
     led_elsewhere: BTreeSet<Key>,
     /// The partitions with a reassignment in progress.
     pub(super) reassigning: BTreeSet<Key>,

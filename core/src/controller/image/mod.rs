@@ -1,9 +1,8 @@
-//! The image: everything that the metadata log says, as of some offset.
+//! The metadata image: the cluster's state as of an offset in the metadata log.
 //!
-//! It decides nothing. [`MetadataImage::replay`] is its only mutator and is told facts that were agreed on; a record
-//! that does not fit what came before is an error of the log, never a panic. Every iteration is in the order of names
-//! or numbers. Equal images have equal [`MetadataImage::state_hash`]es on every node, whether they were built from the
-//! log, from a snapshot, or from both.
+//! [`MetadataImage::replay`] is its only mutator. A record that is inconsistent with the image is an error, never a panic.
+//! Iteration is always ordered by name or id. Equal images have equal [`MetadataImage::state_hash`]es on every node, whether they
+//! were built from the log, from a snapshot, or from both.
 
 mod access;
 mod balancing;
@@ -42,49 +41,49 @@ use crate::{
     ids::{NodeId, TopicName, Uuid},
 };
 
-/// What one replayed record changed.
+/// The effect of one replayed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Change {
-    /// Nothing that anybody acts on.
+    /// No change that needs action.
     None,
     /// A feature's level.
     FeatureLevel(String),
-    /// The cluster's id was given.
+    /// The cluster id was set.
     ClusterId,
     /// The voter set.
     Voters,
-    /// A broker registered, changed or was forgotten.
+    /// A broker registered, changed or was unregistered.
     Broker(NodeId),
-    /// A topic began, still without partitions.
+    /// A topic was created, still without partitions.
     TopicCreated(Uuid),
-    /// A partition began.
+    /// A partition was created.
     PartitionCreated {
         /// The topic.
         topic_id: Uuid,
-        /// Which partition of it.
+        /// The partition index.
         partition_id: i32,
     },
-    /// A partition's leader, replicas or in-sync set changed.
+    /// A partition's leader, replicas or ISR changed.
     PartitionChanged {
         /// The topic.
         topic_id: Uuid,
-        /// Which partition of it.
+        /// The partition index.
         partition_id: i32,
     },
-    /// A partition has a leader that may miss committed records: nobody else was left, and either its topic allows
-    /// this, or an operator asked for it, or it had the best log.
+    /// A leader from outside the ISR and ELR may lack committed records. The topic allows unclean elections, an operator requested
+    /// one, or the replica had the best log.
     LeaderElectedUncleanly {
         /// The topic.
         topic_id: Uuid,
-        /// Which partition of it.
+        /// The partition index.
         partition_id: i32,
     },
-    /// A topic ended; this is what it was.
+    /// A topic was deleted; this is its last state.
     TopicRemoved(Arc<TopicImage>),
     /// A config of this resource changed.
     Config(ConfigResource),
-    /// Eligible leader replicas of these partitions were forgotten; their partition epochs rose.
+    /// The ELRs of these partitions were cleared, and their partition epochs bumped.
     ElrCleared(Vec<(Uuid, i32)>),
 }
 
@@ -112,10 +111,10 @@ impl MetadataImage {
         Self::default()
     }
 
-    /// Applies one record and says what changed.
+    /// Applies one record and returns its effect.
     ///
     /// # Errors
-    /// If the record does not fit: the log, the snapshot or this build is wrong, and the image is as it was.
+    /// If the record is inconsistent with the image, which stays unchanged. The log, the snapshot or this build is at fault.
     pub fn replay(&mut self, record: &Record) -> Result<Change, ReplayError> {
         // The active controller replays each record before it appends it, so this also gates every write. An empty log is at level 1.
         let level = record.metadata_version();
@@ -302,7 +301,6 @@ impl MetadataImage {
     }
 }
 
-/// Look-ups.
 impl MetadataImage {
     /// Returns the cluster's id, once it has been given.
     #[must_use]
@@ -369,13 +367,13 @@ impl MetadataImage {
         self.topics.partition_count()
     }
 
-    /// Returns a topic whose name metrics could not tell from `name`.
+    /// Returns a topic whose name collides with `name` in metrics, where `.` and `_` are the same.
     #[must_use]
     pub fn colliding_topic(&self, name: &str) -> Option<&TopicName> {
         self.topics.colliding(name)
     }
 
-    /// Returns the partitions that `broker` is in sync with; those without a leader under [`NO_LEADER`].
+    /// Returns the partitions with `broker` in their ISR, or the leaderless ones for [`NO_LEADER`].
     pub fn partitions_in_sync_with(
         &self,
         broker: NodeId,
@@ -383,7 +381,7 @@ impl MetadataImage {
         self.partitions_in_sync_after(broker, None)
     }
 
-    /// Returns the partitions that `broker` is in sync with and that come after one of them in the order of ids.
+    /// Like [`Self::partitions_in_sync_with`], but resumes after a given partition, in id order.
     pub fn partitions_in_sync_after(
         &self,
         broker: NodeId,
@@ -392,7 +390,7 @@ impl MetadataImage {
         self.topics.index().in_sync(broker, after)
     }
 
-    /// Returns the partitions that `broker` is an eligible leader replica of (KIP-966).
+    /// Returns the partitions with `broker` in their ELR (KIP-966).
     pub fn partitions_eligible_for(
         &self,
         broker: NodeId,
@@ -400,7 +398,7 @@ impl MetadataImage {
         self.topics.index().eligible(broker, None)
     }
 
-    /// Returns the partitions that another replica leads than the preferred one, after one of them.
+    /// Returns the partitions whose leader is not the preferred replica, resuming after a given one.
     pub fn partitions_led_elsewhere(
         &self,
         after: Option<(Uuid, i32)>,
@@ -414,20 +412,18 @@ impl MetadataImage {
         self.configs.of(resource)
     }
 
-    /// Returns the configs that a topic sets itself.
+    /// Returns a topic's config overrides.
     #[must_use]
     pub fn topic_configs(&self, name: &str) -> &OverrideMap {
         self.configs.of(&ConfigResource::topic(name))
     }
 
-    /// Returns the configs that are set for a group.
     pub(crate) fn group_configs(&self, group_id: &str) -> &OverrideMap {
         self.group_configs
             .get(group_id)
             .unwrap_or(&configs::NO_CONFIGS)
     }
 
-    /// Lists the groups that have configs.
     pub(crate) fn configured_groups(&self) -> impl Iterator<Item = &str> {
         self.group_configs.keys().map(String::as_str)
     }
@@ -437,7 +433,7 @@ impl MetadataImage {
         self.next_producer_id
     }
 
-    /// Returns the layers that a broker's values come from.
+    /// Returns a broker's config layers.
     #[must_use]
     pub fn layers<'layers>(
         &'layers self,

@@ -1,17 +1,17 @@
-//! One partition in the image.
+//! A partition's replicas, ISR and leader in the metadata image.
 
 use crate::{
     controller::records::{PartitionChangeV1, PartitionV1},
     ids::{Epoch, NodeId, Uuid},
 };
 
-/// The leader of a partition without a leader.
+/// The leader id of a leaderless partition.
 pub const NO_LEADER: NodeId = NodeId(-1);
 
-/// A partition.
+/// A partition's assignment and leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionImage {
-    /// The brokers that keep it, the preferred leader first.
+    /// The assigned replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
     /// The log directory of each replica, in the same order.
     pub directories: Vec<Uuid>,
@@ -91,7 +91,7 @@ impl PartitionImage {
         self.replicas.first() == Some(&self.leader)
     }
 
-    /// Returns what the partition is after a change.
+    /// Returns the partition with a change applied.
     #[must_use]
     pub fn merged(&self, change: &PartitionChangeV1) -> Self {
         let mut merged = self.clone();
@@ -99,7 +99,7 @@ impl PartitionImage {
         merged
     }
 
-    /// Returns whether `change` makes a replica lead that is neither in sync nor eligible: records may be lost.
+    /// Returns whether `change` elects a leader from outside the ISR and ELR, which may lose records.
     #[must_use]
     pub fn would_elect_uncleanly(&self, change: &PartitionChangeV1) -> bool {
         change.leader.is_some_and(|leader| {
@@ -109,7 +109,6 @@ impl PartitionImage {
         })
     }
 
-    /// Applies a change.
     pub(super) fn apply(&mut self, change: &PartitionChangeV1) {
         let set = |field: &mut Vec<NodeId>, value: &Option<Vec<NodeId>>| {
             if let Some(value) = value {
@@ -135,10 +134,10 @@ impl PartitionImage {
         self.partition_epoch = self.partition_epoch.saturating_add(1);
     }
 
-    /// Forgets the eligible leader replicas; false if there is nothing to forget, or nothing that must be.
+    /// Clears the ELR; returns whether anything changed.
     ///
-    /// A partition without a leader keeps them: they were counted with the old min ISR, but nothing can have been
-    /// committed since, and without them it could never have a clean leader again.
+    /// A leaderless partition keeps its ELR. It cannot have committed anything under the new min ISR, and without the ELR it could
+    /// never have a clean election.
     pub(super) fn clear_elr(&mut self) -> bool {
         if self.elr.is_empty() || self.leader == NO_LEADER {
             return false;

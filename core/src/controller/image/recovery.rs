@@ -8,7 +8,7 @@ use crate::{
     ids::{Epoch, NodeId, Uuid},
 };
 
-/// What a forced quorum adds to leader and partition epochs: more changes than a replica of the metadata log can miss.
+/// A forced quorum adds this to leader and partition epochs: more changes than a replica of the metadata log can miss.
 pub(crate) const FORCED_EPOCH_SKIP: i32 = 1_000_000;
 
 /// Replaying an election derives its entry, so only snapshots need the record.

@@ -1,4 +1,4 @@
-//! The image as records, and as one number.
+//! Converts the image to snapshot records, and hashes it.
 
 use super::MetadataImage;
 use crate::controller::records::{
@@ -19,7 +19,7 @@ impl MetadataImage {
     /// the same record versions.
     #[must_use]
     pub fn state_hash(&self) -> u64 {
-        // FNV-1a: nobody attacks it, and it needs no table, no seed and no crate.
+        // FNV-1a: this hash need not resist attacks, and needs no table, seed or crate.
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;
         self.for_each_record(&mut |record| {
             for byte in record.encode().unwrap_or_default() {
@@ -30,7 +30,7 @@ impl MetadataImage {
     }
 
     fn for_each_record(&self, emit: &mut dyn FnMut(Record)) {
-        // The level first: it says which records may follow.
+        // The metadata version comes first, because it gates the other records.
         let first = self.features.get_key_value(METADATA_VERSION);
         let rest = self
             .features

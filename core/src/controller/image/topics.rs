@@ -54,12 +54,11 @@ impl TopicImage {
     }
 }
 
-/// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Topics {
     by_id: BTreeMap<Uuid, Arc<TopicImage>>,
     by_name: BTreeMap<TopicName, Uuid>,
-    /// Names with a dot or an underscore, by the one form that metrics would show for all of them.
+    /// Names with a dot or an underscore, by their normalized metric name.
     by_metric_name: BTreeMap<String, BTreeSet<TopicName>>,
     index: PartitionIndex,
     partitions: usize,
@@ -151,7 +150,7 @@ impl Topics {
         true
     }
 
-    /// Changes a partition and returns what it was; `None` if there is none.
+    /// Changes a partition and returns its previous state; `None` if it does not exist.
     pub(super) fn change_partition(
         &mut self,
         change: &PartitionChangeV1,
@@ -163,7 +162,7 @@ impl Topics {
         })
     }
 
-    /// Forgets eligible leader replicas of one topic, or of all; returns the partitions that changed.
+    /// Clears the ELRs of one topic, or of all; returns the partitions that changed.
     pub(super) fn clear_elr(&mut self, name: Option<&str>) -> Vec<Key> {
         let topic = name.and_then(|name| self.by_name.get(name)).copied();
         let mut keys = self.index.with_eligible();
@@ -173,7 +172,7 @@ impl Topics {
             .collect()
     }
 
-    /// Changes one partition, unless `change` says that there was nothing to change, and returns what it was.
+    /// Applies `change` to one partition, and returns its previous state if it changed.
     fn update(
         &mut self,
         key: Key,
@@ -195,7 +194,7 @@ impl Topics {
     }
 }
 
-/// Returns the one form of all names that metrics cannot tell apart, if the name is of that kind.
+/// Returns the normalized metric name, if the name has a dot or an underscore.
 fn metric_name(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

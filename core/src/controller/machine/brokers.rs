@@ -21,7 +21,7 @@ use crate::{
 };
 
 impl Controller {
-    /// Takes the next step of a registration: parks its reply, or returns what must come true before the next step.
+    /// Advances a registration: parks its reply, or returns the cleanup records that must come first.
     pub(super) fn registration_step(
         &mut self,
         now: Instant,
@@ -33,10 +33,9 @@ impl Controller {
         let leading = self.leading.as_ref()?;
         let image = &leading.speculative;
         let mut session = leading.sessions.of(image, id, now);
-        // A broker that shares this process with the controller is alive only now: its earlier incarnation ended with
-        // the earlier controller's.
+        // This process's own broker has no live predecessor: that ended together with the previous controller.
         session.is_valid &= id != self.node_id;
-        // One that was let go to stop has nothing to be heard of any more: its next incarnation need not wait.
+        // A broker that completed a controlled shutdown sends no more heartbeats, so its next incarnation need not wait.
         let has_left = |known: &BrokerImage| known.fenced && known.in_controlled_shutdown;
         session.is_valid &= !image.broker(id).is_some_and(has_left);
         // A confirmed session also protects a live broker from the delayed registration of a dead incarnation.
@@ -45,7 +44,8 @@ impl Controller {
                 || (!leading.sessions.is_confirmed(id) && is_same_node(known, request))
         };
         session.is_valid &= !image.broker(id).is_some_and(has_restarted);
-        // Before its first heartbeat a broker is protected from those alone, not from another node, as in Kafka.
+        // Before its first heartbeat a broker is protected only from such delayed registrations, not from another node, as in
+        // Kafka.
         let is_other_node = |known: &BrokerImage| !is_same_node(known, request);
         session.is_valid &=
             !(leading.sessions.is_new(id) && image.broker(id).is_some_and(is_other_node));
@@ -111,7 +111,6 @@ impl Controller {
         }
     }
 
-    /// Decides on a heartbeat.
     pub(super) fn heartbeat(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! What only a leader has: the image with all it has decided, and the decisions that are not committed yet.
+//! The active controller's state: the speculative image, uncommitted batches and parked replies.
 
 use std::collections::VecDeque;
 
@@ -19,7 +19,6 @@ use crate::{
     time::Instant,
 };
 
-/// The state of a leadership.
 #[derive(Debug)]
 pub(super) struct Leading {
     pub(super) epoch: Epoch,
@@ -32,7 +31,7 @@ pub(super) struct Leading {
     pub(super) work: WorkQueue,
     pub(super) balancer: Balancer,
     pub(super) log_reports: LogReports,
-    /// What this turn has decided and not handed out yet; the records before [`Self::log_end`].
+    /// This turn's records that have not been emitted yet; they end at [`Self::log_end`].
     open: Vec<Record>,
     open_size: BatchSize,
     /// Batches that are not committed yet, in the order of their offsets.
@@ -68,9 +67,9 @@ impl Leading {
         }
     }
 
-    /// Makes a decision's records come true in the speculative image; they are one atomic batch, with others of this turn.
+    /// Replays a decision's records into the speculative image and adds them to this turn's atomic batch.
     ///
-    /// More than fit one batch are several: only what may come true in parts is ever that long.
+    /// Records that exceed one batch are split. Only decisions that are safe to commit in parts are that large.
     pub(super) fn append(
         &mut self,
         records: Vec<Record>,
@@ -98,10 +97,9 @@ impl Leading {
         }
     }
 
-    /// Returns the offset of a record that says, once a broker has read it, that the broker knows all decisions so far.
+    /// Returns the offset that a broker must replay to have seen all decisions so far.
     ///
-    /// Brokers name the last record that they replayed, and never the quorum's own. Such a one is all that stands at the end
-    /// of the log before a leadership has decided anything, so that it then writes a record that changes nothing.
+    /// Brokers never report the offset of a Raft control record. If the log ends with one, this appends a no-op record.
     pub(super) fn last_to_read(&mut self, outputs: &mut VecDeque<ControllerOutput>) -> Offset {
         if self.log_end == self.begins_at {
             self.append(vec![NoOpV1::default().into()], outputs);
@@ -117,7 +115,7 @@ impl Leading {
         (self.begins_at, self.log_end) = (end, end);
     }
 
-    /// Hands out what this turn has decided.
+    /// Emits this turn's records as a batch.
     pub(super) fn hand_out(&mut self, outputs: &mut VecDeque<ControllerOutput>) {
         let records = std::mem::take(&mut self.open);
         self.open_size = BatchSize::default();
@@ -135,7 +133,7 @@ impl Leading {
         }
     }
 
-    /// Keeps a reply until all that has been decided so far is committed.
+    /// Holds a reply until all records so far are committed.
     pub(super) fn park(&mut self, ticket: Ticket, reply: impl Into<AnyReply>) {
         self.parked.push_back((self.log_end, ticket, reply.into()));
     }
@@ -172,14 +170,14 @@ impl Leading {
         Ok(changes)
     }
 
-    /// Sends the replies that wait for nothing any more.
+    /// Sends the replies whose records are committed.
     pub(super) fn release(
         &mut self,
         committed_end: Offset,
         outputs: &mut VecDeque<ControllerOutput>,
         responses: &mut VecDeque<(Ticket, ResponseBody)>,
     ) {
-        // Without a batch in flight everything decided is committed, whatever control records stand around it.
+        // With no batch in flight every decision is committed, regardless of control records.
         let is_settled = self.batches.is_empty() && self.open.is_empty();
         while let Some((needed, ..)) = self.parked.front() {
             if *needed > committed_end && !is_settled {
@@ -196,7 +194,7 @@ impl Leading {
         }
     }
 
-    /// Returns everybody who waits for a reply.
+    /// Returns the tickets of all requests that await a reply.
     pub(super) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
         let parked = self.parked.into_iter().map(|(_, ticket, _)| ticket);
         parked.chain(self.work.into_tickets())

@@ -1,21 +1,21 @@
-//! The controller as a machine.
+//! The controller's state machine, the counterpart of Kafka's `QuorumController`.
 //!
-//! **What it decides.** While it leads, every [`ControllerRequest`]: it looks at the speculative image, which holds
-//! all it has decided so far, hands out records to append, replays them at once into that image, and keeps the reply
-//! until they are committed. While it does not lead, nothing: it follows the committed records.
+//! The active controller evaluates each [`ControllerRequest`] against the speculative image, which includes uncommitted records.
+//! It emits the resulting records, replays them into that image at once, and parks the reply until they are committed. A standby
+//! only replays committed records.
 //!
 //! | state | a request | a committed record | resigning |
 //! | --- | --- | --- | --- |
-//! | follows | `NotController` | replayed into the committed image | nothing |
-//! | leads | decided on the speculative image, reply parked | replayed into the committed image, replies released | parked replies become `NotController`, the speculative image is dropped |
+//! | standby | `NotController` | replayed into the committed image | nothing |
+//! | active | evaluated, reply parked | replayed, replies released | parked replies become `NotController`, speculative image dropped |
 //!
-//! A reply without records waits too: it may rest on a decision that is not committed yet.
+//! A reply without records waits too, because it may depend on uncommitted state.
 //!
-//! **What the host must guarantee.** It calls [`Controller::become_leader`] when the quorum has elected this node *and*
-//! everything committed has been replayed; it appends the batches in the order they were handed out, at their offsets,
-//! each as a whole, and nothing else in between without saying so ([`Controller::on_appended`] checks it); it calls
-//! [`Controller::resign`] before it reports anything of another epoch. It numbers a committed batch by the offset of
-//! its first record.
+//! The caller must:
+//! - call [`Controller::become_leader`] only once this node is elected *and* has replayed all committed records;
+//! - append batches whole, in order and at their offsets, and report any other append ([`Controller::on_appended`] checks this);
+//! - call [`Controller::resign`] before it reports anything from another epoch;
+//! - identify a committed batch by its base offset.
 
 mod brokers;
 mod leading;
@@ -72,7 +72,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Makes a controller that follows, with an empty image; `rng` decides on ids and placement.
+    /// Creates a standby controller with an empty image; `rng` generates ids and placements.
     #[must_use]
     pub fn new(node_id: NodeId, fixed: StaticConfig, rng: ChaCha12Rng) -> Self {
         Self {
@@ -88,20 +88,20 @@ impl Controller {
         }
     }
 
-    /// Switches bugs on.
+    /// Enables planted bugs.
     #[must_use]
     pub const fn with_planted(mut self, planted: PlantedSet) -> Self {
         self.planted = planted;
         self
     }
 
-    /// Replaces the committed image by a snapshot of everything below `end`.
+    /// Replaces the committed image with a snapshot that ends at `end`.
     ///
     /// # Errors
-    /// If the records do not fit each other; the image is then as it was.
+    /// If the records are inconsistent; the image is then unchanged.
     ///
     /// # Panics
-    /// If this node leads: a leader has everything that is committed.
+    /// If this controller is active, and so already has all committed records.
     pub fn load_snapshot(&mut self, end: Offset, records: &[Record]) -> Result<(), ReplayError> {
         assert!(self.leading.is_none(), "a leader never loads a snapshot");
         let mut image = MetadataImage::new();
@@ -113,10 +113,10 @@ impl Controller {
         Ok(())
     }
 
-    /// Replays committed records that this node did not decide in its present leadership: at start, and as a follower.
+    /// Replays committed records at startup or as a standby.
     ///
     /// # Errors
-    /// If a record does not fit; the node cannot go on.
+    /// If a record is inconsistent with the image, which is fatal.
     pub fn replay_committed(
         &mut self,
         base_offset: Offset,
@@ -124,7 +124,7 @@ impl Controller {
     ) -> Result<Vec<Change>, ReplayError> {
         let mut changes = Vec::with_capacity(records.len());
         for (offset, record) in (base_offset..).zip(records) {
-            // A batch may reach back below the snapshot it follows.
+            // A batch may overlap the preceding snapshot.
             if offset >= self.committed_end {
                 changes.push(self.committed.replay(record)?);
                 self.committed_end = offset.saturating_add(1);
@@ -133,7 +133,7 @@ impl Controller {
         Ok(changes)
     }
 
-    /// Notes that offsets below `end` hold nothing to replay: the quorum's own control records.
+    /// Skips the Raft control records below `end`.
     pub fn skip_to(&mut self, end: Offset) {
         self.committed_end = self.committed_end.max(end);
     }
@@ -145,10 +145,10 @@ impl Controller {
         }
     }
 
-    /// Begins to decide; the next record will stand at `log_end`.
+    /// Becomes the active controller; its next record will be at `log_end`.
     ///
     /// # Panics
-    /// If this node leads already.
+    /// If it is already active.
     pub fn become_leader(&mut self, now: Instant, epoch: Epoch, log_end: Offset) {
         assert!(
             self.leading.is_none(),
@@ -164,7 +164,7 @@ impl Controller {
         self.leading = Some(Leading::begin(epoch, speculative, log_end, expires, work));
     }
 
-    /// Stops deciding: what is parked is answered `NotController`, what is not committed is forgotten.
+    /// Becomes a standby: fails parked requests with `NotController` and discards uncommitted state.
     pub fn resign(&mut self) {
         // Batches that the quorum has not taken yet must not reach it in another epoch.
         self.outputs
@@ -177,7 +177,7 @@ impl Controller {
         }
     }
 
-    /// Decides on a request.
+    /// Handles a request; its reply will carry `ticket`.
     pub fn handle(&mut self, now: Instant, ticket: Ticket, request: ControllerRequest) {
         let Some(leading) = &mut self.leading else {
             self.outputs.push_back(ControllerOutput::Reply(
@@ -199,7 +199,7 @@ impl Controller {
                 let decision = self.decide(&request);
                 self.adopt(ticket, within_one_batch(&request, decision));
             }
-            // The host answers that one: how far the quorum is is not the controller's to know.
+            // The caller serves this API, since the controller does not know Raft's state.
             ControllerRequest::DescribeQuorum(..) => {
                 let reply = ControllerReply::NotController;
                 self.outputs
@@ -273,7 +273,7 @@ impl Controller {
         self.leading.as_ref().map(|leading| &leading.speculative)
     }
 
-    /// Hands out records that no request asked for, such as the first ones of a cluster.
+    /// Appends records that belong to no request, such as the bootstrap records.
     pub fn append_own(&mut self, records: Vec<Record>) {
         if let Some(leading) = &mut self.leading {
             leading.append(records, &mut self.outputs);
@@ -293,20 +293,20 @@ impl Controller {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Notes that the quorum appended the oldest batch it had not appended yet.
+    /// Reports that Raft appended the oldest pending batch.
     ///
     /// # Panics
-    /// If it stands elsewhere than agreed: broker epochs decided since would name the wrong records.
+    /// If the base offset is not the expected one: broker epochs are offsets, and would be wrong.
     pub fn on_appended(&mut self, base_offset: Offset) {
         if let Some(leading) = &mut self.leading {
             leading.on_appended(base_offset);
         }
     }
 
-    /// Notes that everything below `end` is committed: replays it and releases the replies that waited for it.
+    /// Replays the records committed below `end`, and releases the replies that waited for them.
     ///
     /// # Errors
-    /// If a record does not fit; it was replayed once already, so this build is at fault, and the node cannot go on.
+    /// If a record is inconsistent with the image. It was replayed speculatively before, so this is a fatal bug.
     pub fn on_committed(&mut self, end: Offset) -> Result<Vec<Change>, ReplayError> {
         let Some(leading) = &mut self.leading else {
             return Ok(Vec::new());
@@ -317,12 +317,12 @@ impl Controller {
         Ok(changes)
     }
 
-    /// Returns the next thing to do.
+    /// Returns the next batch to append or reply to send.
     pub fn poll_output(&mut self) -> Option<ControllerOutput> {
         self.outputs.pop_front()
     }
 
-    /// Returns the committed image: what brokers act on.
+    /// Returns the committed image, which brokers act on.
     #[must_use]
     pub const fn committed(&self) -> &MetadataImage {
         &self.committed
@@ -340,7 +340,7 @@ impl Controller {
         self.leading.as_ref().map(|leading| leading.epoch)
     }
 
-    /// Returns the settings at start.
+    /// Returns the static config.
     #[must_use]
     pub const fn fixed(&self) -> &StaticConfig {
         &self.fixed
@@ -395,7 +395,7 @@ impl Controller {
         }
     }
 
-    /// Makes a decision come true, and keeps its reply until that is committed.
+    /// Appends a decision's records, and parks its reply until they are committed.
     fn adopt(&mut self, ticket: Ticket, decision: Decision<impl Into<AnyReply>>) {
         let Some(leading) = &mut self.leading else {
             return;
@@ -434,12 +434,12 @@ impl Controller {
     }
 }
 
-/// Refuses a request whose decision no batch can hold: it must come true as a whole, and the quorum takes no larger batch.
+/// Rejects a request whose records must commit atomically but exceed the largest batch.
 fn within_one_batch(
     request: &ControllerRequest,
     decision: Decision<ControllerReply>,
 ) -> Decision<ControllerReply> {
-    // Each change of an in-sync set stands for itself, and the leader that asked would only ask again.
+    // ISR changes are independent of each other, and a rejected leader would only retry.
     let may_be_split = matches!(request, ControllerRequest::AlterPartition(..));
     if may_be_split || fits_one_batch(&decision.records) {
         return decision;

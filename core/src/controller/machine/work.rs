@@ -1,4 +1,4 @@
-//! Work whose cost grows with partitions: done in slices, a slice a turn, so that no request waits for all of it.
+//! Runs work that scales with the partition count in slices, one per turn, so that it does not block requests.
 
 use std::collections::VecDeque;
 
@@ -16,26 +16,24 @@ use crate::{
     time::Instant,
 };
 
-/// Something to do in slices.
 #[derive(Debug)]
 pub(super) enum Work {
-    /// Look at partitions, from one on.
     Sweep {
         sweep: Sweep,
         after: Option<(Uuid, i32)>,
     },
-    /// Register a broker; what its earlier incarnation was part of comes first.
+    /// Registers a broker, after the cleanup of its previous incarnation.
     Register {
         ticket: Ticket,
         request: Box<BrokerRegistrationRequestData>,
     },
 }
 
-/// What is left to do, and what is due from time to time.
+/// Pending and periodic work.
 #[derive(Debug, Default)]
 pub(super) struct WorkQueue {
     queue: VecDeque<Work>,
-    /// When this turn ended; what is left in the queue has been due since.
+    /// The end of the last turn, which is when the queued work became due.
     since: Instant,
     balance: Option<Periodic>,
     unclean: Option<Periodic>,
@@ -66,7 +64,7 @@ impl Periodic {
 }
 
 impl WorkQueue {
-    /// Begins with what an earlier controller may have left undone.
+    /// Queues the sweeps that the previous controller may have left unfinished.
     pub(super) fn begin(now: Instant, image: &MetadataImage, settings: &BrokerSettings) -> Self {
         let mut work = Self {
             since: now,
@@ -93,7 +91,7 @@ impl WorkQueue {
         work
     }
 
-    /// Adds a sweep, unless one that has not begun yet will do.
+    /// Queues a sweep, unless an equal one has yet to start.
     pub(super) fn sweep(&mut self, wanted: Sweep) {
         let will_do =
             |work: &Work| matches!(work, Work::Sweep { sweep, after: None } if *sweep == wanted);
@@ -112,14 +110,14 @@ impl WorkQueue {
         });
     }
 
-    /// Returns when something is due; in the past while something is left to do.
+    /// Returns the next deadline, which is in the past while work is queued.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let left = (!self.queue.is_empty()).then_some(self.since);
         let periodic = [self.balance, self.unclean].into_iter().flatten();
         periodic.map(|periodic| periodic.due).chain(left).min()
     }
 
-    /// Returns who waits for work that is not done.
+    /// Returns the tickets of the requests that wait for queued work.
     pub(super) fn into_tickets(self) -> impl Iterator<Item = Ticket> {
         self.queue.into_iter().filter_map(|work| match work {
             Work::Register { ticket, .. } => Some(ticket),
@@ -138,7 +136,7 @@ impl WorkQueue {
 }
 
 impl Controller {
-    /// Fences brokers whose session is over, and goes on with what is left to do.
+    /// Fences brokers whose session has expired, and continues queued work.
     pub fn on_timeout(&mut self, now: Instant) {
         self.fence_the_silent(now);
         if let Some(leading) = &mut self.leading {
@@ -147,7 +145,6 @@ impl Controller {
         self.work(now);
     }
 
-    /// Fences brokers whose session is over.
     fn fence_the_silent(&mut self, now: Instant) {
         let sessions = self.leading.as_ref().map(|leading| &leading.sessions);
         let Some(over) = sessions
@@ -158,7 +155,7 @@ impl Controller {
         };
         let grace = u64::try_from(self.settings().broker_heartbeat_interval_ms).unwrap_or(0);
         if let Some(leading) = &mut self.leading {
-            // This late, this node must have slept, and whatever brokers sent meanwhile lies unread before it.
+            // A timer this late means that this node was paused, and may have unread heartbeats.
             if over.plus_millis(grace) < now {
                 leading.sessions.extend(now, now.plus_millis(grace));
             }
@@ -172,7 +169,7 @@ impl Controller {
         }
     }
 
-    /// Does one slice of what is left to do, and ends the turn.
+    /// Runs one slice of queued work, and ends the turn.
     pub(super) fn work(&mut self, now: Instant) {
         let mut budget = self.context().planted.limit(SLICE_PARTITIONS_MAX);
         while budget > 0
@@ -220,7 +217,7 @@ impl Controller {
                 .broker(broker)
                 .is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
             if is_leaving && image.partitions_in_sync_with(broker).next().is_none() {
-                // What the others must have read before it may stop.
+                // The other brokers must replay this offset before the broker may stop.
                 let last = leading.last_to_read(&mut self.outputs);
                 leading.sessions.shuts_down(broker, last);
             }

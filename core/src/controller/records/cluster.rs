@@ -9,20 +9,20 @@ use crate::{
     ids::{NodeId, Uuid},
 };
 
-/// Nothing; moves the end of the log.
+/// A record that only advances the log end offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NoOpV1 {}
 
 /// A feature's finalized level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureLevelV1 {
-    /// The feature's name, as `ApiVersions` answers carry it.
+    /// The feature's name in `ApiVersions` responses.
     pub name: String,
     /// Its level; 0 removes the feature.
     pub level: u16,
 }
 
-/// The cluster's name, given once by the first leader.
+/// The cluster id, written once by the first leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterIdV1 {
     /// The id, in the text form of a [`Uuid`].
@@ -34,9 +34,9 @@ pub struct ClusterIdV1 {
 pub struct EndpointV1 {
     /// The listener's name.
     pub name: String,
-    /// Where to connect to.
+    /// The advertised host.
     pub host: String,
-    /// Where to connect to.
+    /// The advertised port.
     pub port: u16,
     /// Kafka's number of the security protocol; 0 is plain text.
     pub security_protocol: i16,
@@ -82,15 +82,15 @@ pub struct RegisterBrokerV1 {
     pub incarnation_id: Uuid,
     /// Its advertised addresses.
     pub endpoints: Vec<EndpointV1>,
-    /// Where it stands.
+    /// Its `broker.rack`.
     pub rack: Option<String>,
     /// Its log directories.
     pub log_dirs: Vec<Uuid>,
-    /// What it supports.
+    /// The feature levels that it supports.
     pub features: Vec<FeatureRangeV1>,
-    /// Whether it may not lead or be placed upon.
+    /// Whether it is fenced, and so cannot lead or join an ISR.
     pub fenced: bool,
-    /// Whether it is on its way out.
+    /// Whether it is in controlled shutdown.
     pub in_controlled_shutdown: bool,
 }
 
@@ -99,7 +99,7 @@ pub struct RegisterBrokerV1 {
 pub struct BrokerRegistrationChangeV1 {
     /// The broker.
     pub broker_id: NodeId,
-    /// The registration that is meant; a record for another epoch changes nothing.
+    /// The epoch of the registration to change; a record for another epoch changes nothing.
     pub broker_epoch: i64,
     /// Fences or unfences.
     pub fenced: Option<bool>,
@@ -109,12 +109,12 @@ pub struct BrokerRegistrationChangeV1 {
     pub log_dirs: Option<Vec<Uuid>>,
 }
 
-/// Forgets a broker.
+/// Removes a broker's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnregisterBrokerV1 {
     /// The broker.
     pub broker_id: NodeId,
-    /// The registration that is meant.
+    /// The epoch of the registration to remove.
     pub broker_epoch: i64,
 }
 

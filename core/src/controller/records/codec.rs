@@ -14,7 +14,7 @@ pub(super) const BODY_BYTES_MAX: usize = 256 * 1024;
 
 const HEAD_BYTES: usize = 7;
 
-/// A frame as it stands in the metadata log.
+/// One encoded record in the metadata log.
 pub(super) struct Frame<'bytes> {
     pub(super) kind: u16,
     pub(super) version: u8,
@@ -53,7 +53,6 @@ impl<'bytes> Frame<'bytes> {
         })
     }
 
-    /// Writes the frame.
     pub(super) fn write(&self) -> Result<Vec<u8>, RecordError> {
         let bytes = self.body.len();
         let too_large = RecordError::TooLarge {
@@ -80,7 +79,6 @@ fn config() -> impl bincode::config::Config {
         .with_limit::<BODY_BYTES_MAX>()
 }
 
-/// Encodes a frozen struct.
 pub(super) fn encode_body<T: Serialize>(body: &T) -> Result<Vec<u8>, RecordError> {
     bincode::serde::encode_to_vec(body, config()).map_err(|_| RecordError::Unencodable)
 }

@@ -1,9 +1,8 @@
-//! Metadata records: everything that the cluster agrees on, one fact at a time.
+//! The record types of the metadata log.
 //!
-//! A record is (type, version, length, body). Each (type, version) has a frozen struct with golden bytes in the tests.
-//! In memory a record is the newest version of its type. A record of a type or version that this build does not know
-//! cannot be skipped, for it may change anything: it is refused by name. It cannot appear either before the cluster's
-//! `metadata.version` has been raised to the level that brings it, and a build refuses a level above its own.
+//! A record is (type, version, length, body). Each (type, version) has a frozen struct with golden bytes in the tests. In memory a
+//! record is the newest version of its type. An unknown type or version is an error, because skipping it could miss any change.
+//! Such a record cannot appear before the cluster's metadata version enables it, and a build rejects a level above its own.
 
 mod access;
 mod balancing;
@@ -39,22 +38,22 @@ pub const ELIGIBLE_LEADER_REPLICAS_VERSION: &str = "eligible.leader.replicas.ver
 /// The highest level of [`METADATA_VERSION`] that this build understands.
 pub const METADATA_VERSION_MAX: u16 = 5;
 
-/// Why bytes are not a record.
+/// Why a record cannot be encoded or decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// The bytes end within the head.
+    /// The bytes end within the header.
     #[error("metadata record has an incomplete header")]
     Truncated,
-    /// The body is longer or shorter than the head says.
+    /// The body's length differs from the one in the header.
     #[error("metadata record declares a body of {said} bytes, but has {found}")]
     Length {
-        /// What the head says.
+        /// The length in the header.
         said: usize,
-        /// What is there.
+        /// The actual length.
         found: usize,
     },
-    /// The body is beyond any that is ever written.
+    /// The body exceeds the size limit.
     #[error("metadata record of type {kind} is too large: {bytes} bytes")]
     TooLarge {
         /// The record's type.
@@ -70,7 +69,7 @@ pub enum RecordError {
         /// The record's version.
         version: u8,
     },
-    /// The body is not what its type and version say.
+    /// The body does not match the schema of its type and version.
     #[error("metadata record of type {kind}, version {version} is malformed")]
     Malformed {
         /// The record's type.
@@ -78,7 +77,7 @@ pub enum RecordError {
         /// The record's version.
         version: u8,
     },
-    /// A value cannot be written, for it is beyond the limits of its own encoding.
+    /// A value exceeds the limits of its encoding.
     #[error("metadata record cannot be encoded")]
     Unencodable,
 }
@@ -150,7 +149,7 @@ macro_rules! records {
 
 // The numbers are written on disks: never reused, never changed.
 records! {
-    /// Nothing; moves the end of the log.
+    /// Only advances the log end offset.
     NoOp(NoOpV1) = 1 v 1 level 1,
     /// A feature's finalized level.
     FeatureLevel(FeatureLevelV1) = 2 v 1 level 1,
@@ -162,19 +161,19 @@ records! {
     RegisterBroker(RegisterBrokerV1) = 5 v 1 level 1,
     /// A broker is fenced, unfenced, shuts down or loses a directory.
     BrokerRegistrationChange(BrokerRegistrationChangeV1) = 6 v 1 level 1,
-    /// A broker is forgotten.
+    /// A broker is unregistered.
     UnregisterBroker(UnregisterBrokerV1) = 7 v 1 level 1,
-    /// A topic begins.
+    /// A topic is created.
     Topic(TopicV1) = 8 v 1 level 1,
-    /// A partition, whole.
+    /// A partition's full state.
     Partition(PartitionV1) = 9 v 1 level 1,
     /// A partition changes.
     PartitionChange(PartitionChangeV1) = 10 v 1 level 1,
-    /// A topic ends.
+    /// A topic is deleted.
     RemoveTopic(RemoveTopicV1) = 11 v 1 level 1,
     /// A config is set or removed.
     Config(ConfigV1) = 12 v 1 level 1,
-    /// Eligible leader replicas are forgotten.
+    /// ELRs are cleared.
     ClearElr(ClearElrV1) = 13 v 1 level 1,
     /// A block of producer ids is allocated.
     ProducerIds(ProducerIdsV1) = 14 v 1 level 2,

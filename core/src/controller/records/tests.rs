@@ -1,7 +1,7 @@
 use super::*;
 use crate::ids::{Epoch, NodeId, Uuid};
 
-/// One line a record: its type, its version, and its bytes in hexadecimal. What stands here was written to disks.
+/// One record per line: type, version and bytes in hexadecimal. Released builds have written these encodings to disk.
 const GOLDEN: &str = include_str!("golden.txt");
 
 fn endpoint() -> EndpointV1 {
@@ -249,7 +249,7 @@ fn cut_or_changed_bytes_are_an_error_or_another_record_never_a_panic() {
 
 #[test]
 fn huge_counts_in_a_small_body_claim_no_memory() {
-    // A cluster id that says it has 2^63 bytes, and voters that say they are 2^40.
+    // A cluster id that claims 2^63 bytes, and a voter list that claims 2^40 entries.
     for (kind, count) in [(3, 1_u64 << 63), (4, 1 << 40), (4, u64::MAX)] {
         let mut bytes = vec![0, kind, 1, 0, 0, 0, 8];
         bytes.extend_from_slice(&count.to_be_bytes());

@@ -13,21 +13,21 @@ pub struct TopicV1 {
     pub name: String,
 }
 
-/// A topic is gone, with its partitions and configs.
+/// Deletes a topic with its partitions and configs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoveTopicV1 {
     /// The topic.
     pub topic_id: Uuid,
 }
 
-/// A partition, whole.
+/// A partition's full state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionV1 {
     /// The topic.
     pub topic_id: Uuid,
-    /// Which partition of it.
+    /// The partition index.
     pub partition_id: i32,
-    /// The brokers that keep it, the preferred leader first.
+    /// The assigned replicas, the preferred leader first.
     pub replicas: Vec<NodeId>,
     /// The log directory of each replica, in the same order.
     pub directories: Vec<Uuid>,
@@ -35,7 +35,7 @@ pub struct PartitionV1 {
     pub isr: Vec<NodeId>,
     /// The eligible leader replicas (KIP-966).
     pub elr: Vec<NodeId>,
-    /// The members of the last eligible set that may have lost data.
+    /// The last known ELR, whose members may have lost data.
     pub last_known_elr: Vec<NodeId>,
     /// Replicas that a reassignment is about to remove.
     pub removing_replicas: Vec<NodeId>,
@@ -58,7 +58,7 @@ pub struct PartitionV1 {
 pub struct PartitionChangeV1 {
     /// The topic.
     pub topic_id: Uuid,
-    /// Which partition of it.
+    /// The partition index.
     pub partition_id: i32,
     /// The new in-sync replicas.
     pub isr: Option<Vec<NodeId>>,
@@ -70,7 +70,7 @@ pub struct PartitionChangeV1 {
     pub directories: Option<Vec<Uuid>>,
     /// The new eligible leader replicas.
     pub elr: Option<Vec<NodeId>>,
-    /// The new last known eligible set.
+    /// The new last known ELR.
     pub last_known_elr: Option<Vec<NodeId>>,
     /// The new removing replicas.
     pub removing_replicas: Option<Vec<NodeId>>,
@@ -81,7 +81,7 @@ pub struct PartitionChangeV1 {
 }
 
 impl PartitionChangeV1 {
-    /// Makes a change that changes nothing yet.
+    /// Creates an empty change.
     #[must_use]
     pub const fn none(topic_id: Uuid, partition_id: i32) -> Self {
         Self {
@@ -99,14 +99,14 @@ impl PartitionChangeV1 {
         }
     }
 
-    /// Returns whether any part changes.
+    /// Returns whether the change is empty.
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Self::none(self.topic_id, self.partition_id)
     }
 }
 
-/// Forgets the eligible leader replicas of one topic or of all: they were counted with another min ISR.
+/// Clears the ELRs of one topic or of all, after a change of the min ISR.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClearElrV1 {
     /// The topic's name; all topics if absent.
@@ -119,7 +119,7 @@ pub struct ClearElrV1 {
 pub struct LeaderRecoveryV1 {
     /// The topic.
     pub topic_id: Uuid,
-    /// Which partition of it.
+    /// The partition index.
     pub partition_id: i32,
     /// The leader epoch of the latest such election; -1 for none.
     pub epoch: Epoch,

@@ -14,7 +14,7 @@ fn desk() -> Desk {
     desk
 }
 
-/// Proposes an in-sync set under the registered epochs and the partition's present ones.
+/// Proposes an ISR with the current broker and partition epochs.
 fn proposal(desk: &Desk, isr: &[i32]) -> asked::PartitionData {
     let partition = partition(desk);
     let member = |id: &i32| asked::BrokerState {
@@ -217,7 +217,7 @@ fn leader_that_leaves_hands_over_and_stays_eligible() {
     desk.set(2, "t", "min.insync.replicas", "2");
     let others = proposal(&desk, &[2]);
     assert_eq!(alter(&mut desk, 1, others), ErrorCode::None);
-    // What it cannot serve now it may have all the same, and serve after a restart.
+    // The old leader may still have all records, and serve them after a restart.
     assert_eq!(state(&desk), (2, vec![2], vec![1, 3], 1));
 }
 

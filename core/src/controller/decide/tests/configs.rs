@@ -115,7 +115,7 @@ fn describe_all(
 fn broker_that_is_named_without_end_is_not_described_without_end() {
     let names = (0..10_000).map(|number| DescribeConfigsResource {
         resource_type: BROKER,
-        // One and the same.
+        // All these names parse to broker 1.
         resource_name: wire_string(&format!("{:0>1$}", 1, number % 30 + 1)),
         ..DescribeConfigsResource::default()
     });
@@ -271,7 +271,7 @@ fn resources_that_cannot_be_are_refused() {
     );
     let mut of_seven = alter(&mut desk, BROKER, "7", SET, "log.retention.ms", "1");
     assert_eq!(of_seven, (102, "No node with id 7 found.".into()));
-    // Which controller decides is not the broker's business.
+    // The result must not depend on which node is the controller.
     desk.replay(&[broker(7, None, false).into()]);
     of_seven = alter(&mut desk, BROKER, "7", SET, "log.retention.ms", "1");
     assert_eq!(of_seven, ok());
@@ -328,7 +328,7 @@ fn malformed_changes_are_refused_whole() {
     assert!(desk.image.topic_configs("t").is_empty());
 }
 
-/// As the same changes were answered by a Kafka 4.3.1 broker.
+/// The expected responses were captured from a Kafka 4.3.1 broker.
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn broker_configs_change_as_kafka_changes_them() {

@@ -40,7 +40,7 @@ fn request(kind: i8, partitions: Option<&[(&str, i32)]>) -> ElectLeadersRequestD
     }
 }
 
-/// Topic, partition, code and message of each answer.
+/// The topic, partition, error code and message of each result.
 type Answers = Vec<(String, i32, i16, Option<String>)>;
 
 fn ask(desk: &mut Desk, request: &ElectLeadersRequestData) -> (i16, Answers) {
@@ -213,7 +213,7 @@ fn min_isr_that_is_lowered_without_a_leader_leaves_a_clean_way_back() {
     assert_eq!(state(&desk).2, [1, 2, 3], "nothing was committed since");
     desk.replay(&[broker(2, None, false).into()]);
     desk.sweep(Sweep::Leaderless);
-    // Alone it is enough: the others fall behind from here on.
+    // The leader alone satisfies the min ISR, so the others fall behind from here on.
     let (leader, isr, elr, _) = state(&desk);
     assert_eq!((leader, isr, elr), (2, vec![2], vec![]));
     assert!(!partition(&desk).leader_recovering);

@@ -1,4 +1,4 @@
-//! What a cluster of brokers 1 to 3 is answered; codes and messages were read off a Kafka 4.3.1 broker or its source.
+//! Tests the request handlers on brokers 1 to 3. Expected codes and messages come from a Kafka 4.3.1 broker or its source.
 
 mod alter_partition;
 mod brokers;
@@ -26,7 +26,7 @@ use crate::{
     ids::{Epoch, Uuid},
 };
 
-/// A controller without a machine around it: each decision is replayed at once.
+/// An image into which each decision is replayed at once, without a log.
 struct Desk {
     image: MetadataImage,
     fixed: StaticConfig,
@@ -73,7 +73,7 @@ impl Desk {
         }
     }
 
-    /// Takes a decision and makes it come true.
+    /// Runs a handler and replays its records.
     fn decide<R>(
         &mut self,
         decide: impl FnOnce(&MetadataImage, &DecisionContext<'_>, &mut ChaCha12Rng) -> Decision<R>,
@@ -96,7 +96,7 @@ impl Desk {
         }
     }
 
-    /// Goes through with a sweep, two partitions at a time; returns how many slices that took.
+    /// Completes a sweep, two partitions at a time; returns the number of slices.
     fn sweep(&mut self, sweep: Sweep) -> usize {
         let mut after = None;
         for slices in 1.. {
@@ -187,7 +187,7 @@ fn ids(list: &[NodeId]) -> Vec<i32> {
     list.iter().map(|id| id.0).collect()
 }
 
-/// Leader, in-sync set, eligible leaders, and the leader epoch.
+/// Returns the leader, ISR, ELR and leader epoch.
 fn state(desk: &Desk) -> (i32, Vec<i32>, Vec<i32>, i32) {
     let partition = partition(desk);
     (

@@ -53,7 +53,7 @@ fn create(desk: &mut Desk, topics: Vec<CreatableTopic>) -> CreateTopicsResponseD
     desk.decide(|image, context, rng| create_topics(image, context, rng, &request))
 }
 
-/// The one answer of a request for one topic: code and message.
+/// Creates one topic and returns its error code and message.
 fn outcome(desk: &mut Desk, topic: CreatableTopic) -> (i16, String) {
     let reply = create(desk, vec![topic]);
     assert_eq!(reply.topics.len(), 1);
@@ -563,7 +563,7 @@ fn asked_for_topics_are_created_with_the_brokers_numbers() {
     );
 }
 
-/// Kafka finds such a request overdue when it takes it up, and does nothing for it.
+/// In Kafka such a request has expired by the time it is dequeued, and has no effect.
 #[test]
 fn request_that_gives_no_time_is_timed_out_unless_there_is_nothing_to_do() {
     let mut desk = Desk::alone();

@@ -209,7 +209,7 @@ fn stopping_broker_waits_until_all_others_have_read_that_it_leads_nothing() {
     assert!(broker(&quorum, 2).fenced);
     assert!(
         quorum.beat(&stop(last)).should_shut_down,
-        "asked again, answered again"
+        "a retry gets a response too"
     );
     let restarted = quorum.register(&registration_of(2, 99));
     assert_eq!(restarted.error_code, 0, "what was let go need not run out");
@@ -242,7 +242,7 @@ fn record_that_a_new_controller_leads_with_holds_up_no_shutdown() {
     };
     let _ = quorum.beat(&stop);
     quorum.controller.resign();
-    // The quorum's own record stands here. No broker ever says that it has read that one.
+    // This offset holds a Raft control record, which brokers never report.
     let control = quorum.end();
     quorum.log.push(NoOpV1 {}.into());
     quorum.lead();
@@ -300,7 +300,7 @@ fn preferred_leader_gets_its_partitions_back_in_time() {
     quorum.ask(12, ControllerRequest::AlterPartition(request, 3));
     quorum.commit();
     assert_eq!(leaders(&quorum, 3), 3);
-    // Everybody goes on being heard of until the look is due.
+    // All brokers keep heartbeating until the periodic check is due.
     while quorum.now < start.plus_millis(300_000) {
         quorum.now = quorum.now.plus_millis(3000);
         for (id, epoch) in [(1, one), (2, two), (3, three)] {

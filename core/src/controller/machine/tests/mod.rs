@@ -27,7 +27,7 @@ use crate::{
     raft,
 };
 
-/// A controller with a quorum of one that commits when told to.
+/// A controller on a mock quorum that commits on demand.
 struct Quorum {
     controller: Controller,
     now: Instant,
@@ -52,7 +52,7 @@ impl Quorum {
         }
     }
 
-    /// Leads a cluster that has begun, without brokers.
+    /// The active controller of a bootstrapped cluster without brokers.
     fn begun() -> Self {
         let mut quorum = Self::new();
         quorum.lead();
@@ -143,7 +143,7 @@ impl Quorum {
         topic.partition(number).unwrap()
     }
 
-    /// Does one turn of what is due.
+    /// Runs one turn of pending work.
     fn turn(&mut self) -> bool {
         let is_due = self
             .controller
@@ -156,7 +156,7 @@ impl Quorum {
         is_due
     }
 
-    /// Does all that is due.
+    /// Runs all pending work.
     fn settle(&mut self) {
         while self.turn() {}
     }
@@ -175,7 +175,7 @@ impl Quorum {
         self.settle();
     }
 
-    /// Asks, and leaves it at the one turn that this takes.
+    /// Sends a request without running further turns.
     fn ask_only(&mut self, ticket: u64, request: ControllerRequest) {
         self.controller.handle(self.now, Ticket(ticket), request);
         self.drain();
@@ -323,7 +323,7 @@ fn refusal_that_rests_on_an_uncommitted_decision_waits_for_it() {
     assert_eq!(
         quorum.tickets(),
         [12],
-        "with nothing in flight a refusal leaves at once"
+        "with nothing in flight an error is sent at once"
     );
 }
 
@@ -412,7 +412,7 @@ fn replayed_log_and_snapshot_agree_with_the_leader() {
 #[test]
 fn offset_prediction_holds_across_requests() {
     let mut quorum = Quorum::ready();
-    // The harness asserts each base offset; epochs rest on it.
+    // The harness asserts each base offset; broker epochs depend on it.
     for ticket in 10..30 {
         quorum.ask(ticket, create(&format!("t{ticket}")));
         if ticket % 3 == 0 {

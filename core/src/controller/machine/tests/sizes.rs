@@ -1,4 +1,4 @@
-//! What one request may lead to, so that the quorum's log can take it.
+//! Tests that a request's records stay within the metadata log's size limits.
 
 use super::{brokers::three, *};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     protocol::messages::{BrokerListener, CreatePartitionsRequestData, CreatePartitionsTopic},
 };
 
-/// Sets so many configs of all brokers that nobody knows, each with a name and a value of this length.
+/// Sets `count` unknown cluster-wide configs, each with a name and a value of this length.
 fn unknown_configs(count: usize, length: usize) -> ControllerRequest {
     let config = |number: usize| AlterableConfig {
         name: wire_string(&format!("{number:05}{}", "n".repeat(length - 5))),

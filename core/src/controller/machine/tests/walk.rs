@@ -1,8 +1,8 @@
-//! A seeded walk through the life of a cluster, with the rules of KIP-966 checked after every committed record.
+//! A seeded random walk over cluster events, which checks the KIP-966 invariants after every committed record.
 //!
-//! Beside the image it keeps what the rules are for: which replicas hold every committed record of a partition. A
-//! partition whose in-sync set is large enough commits after each step, so that all others fall behind; a broker that
-//! restarts uncleanly has lost what it had; a leader lets in only who has caught up under its present epoch.
+//! A reference model tracks which replicas hold every committed record. A partition with a large enough ISR commits after each
+//! step, so all other replicas fall behind. An unclean restart loses a broker's data. A leader adds to the ISR only replicas that
+//! caught up in its current epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,19 +23,18 @@ const BROKERS: i32 = 5;
 const STEPS: usize = 400;
 const WALKS: u64 = 30;
 
-/// A broker's process.
 #[derive(Debug, Default)]
 struct Process {
     is_alive: bool,
     wants_to_stop: bool,
-    /// Its registration, once that was answered.
+    /// Its broker epoch, once registered.
     epoch: Option<i64>,
     incarnation: Uuid,
-    /// The epoch that its clean marker names.
+    /// The epoch in its clean-shutdown marker.
     clean_epoch: Option<i64>,
 }
 
-/// Who a reply is for.
+/// The request that a reply belongs to.
 enum Asked {
     Registration(i32),
     Heartbeat(i32),
@@ -49,11 +48,11 @@ struct Walk {
     waiting: BTreeMap<u64, Asked>,
     next_ticket: u64,
     next_incarnation: u8,
-    /// Incarnations that stopped cleanly before they began.
+    /// Incarnations whose predecessor shut down cleanly.
     clean: BTreeSet<Uuid>,
     /// Proposals on their way.
     delayed: Vec<AlterPartitionRequestData>,
-    /// The broker epoch and the partition epoch under which a leader once said that a replica has caught up.
+    /// The broker epoch and partition epoch at which a leader reported a replica as caught up.
     caught_up: BTreeSet<(Key, NodeId, i64, i32)>,
     asked_unclean: BTreeSet<Key>,
     shadow: MetadataImage,
@@ -223,7 +222,7 @@ impl Walk {
             process.is_alive = true;
             process.wants_to_stop = false;
             process.incarnation = Uuid([self.next_incarnation; 16]);
-            // The marker of a clean stop counts once; the image says which registration it must name.
+            // A clean-shutdown marker is used once, and must match the registration in the image.
             if let Some(epoch) = process.clean_epoch
                 && self
                     .shadow
@@ -260,7 +259,7 @@ impl Walk {
         image.topic_by_id(key.0)?.partition(key.1)
     }
 
-    /// A leader proposes another in-sync set: now, or in a while.
+    /// A leader proposes a new ISR, possibly with a delay.
     fn propose(&mut self) {
         let keys = self.keys();
         if keys.is_empty() {
@@ -393,7 +392,7 @@ impl Walk {
         self.ask(Asked::Other, ControllerRequest::ElectLeaders(request));
     }
 
-    /// Another controller takes over; what was not committed is lost, or is committed after all.
+    /// Fails over the controller; uncommitted records are either lost or committed.
     fn lose_the_lead(&mut self) {
         let end = usize::try_from(self.quorum.controller.committed_end()).unwrap();
         self.quorum.controller.resign();
@@ -425,7 +424,7 @@ impl Walk {
         asked.min(topic.partitions()[0].replicas.len())
     }
 
-    /// Replays what was committed since, record by record.
+    /// Replays and checks each newly committed record.
     fn check(&mut self) {
         let end = usize::try_from(self.quorum.controller.committed_end()).unwrap();
         while self.checked < end {
@@ -453,7 +452,7 @@ impl Walk {
         assert_eq!(&self.shadow, self.quorum.controller.committed());
     }
 
-    /// A new incarnation is in sync with nothing; one that may have lost records is not eligible either.
+    /// A new incarnation is in no ISR, and in no ELR if it may have lost records.
     fn check_restart(&mut self, id: NodeId, incarnation: Uuid) {
         let is_clean = self.clean.contains(&incarnation);
         for key in self.keys() {
@@ -509,7 +508,7 @@ impl Walk {
         self.check_completeness(key, &before, &after, &told);
     }
 
-    /// Whoever is in sync or eligible holds every committed record, unless they were given up.
+    /// Every ISR and ELR member holds all committed records, except those lost in an unclean election.
     fn check_completeness(
         &mut self,
         key: Key,
@@ -554,7 +553,7 @@ impl Walk {
         );
     }
 
-    /// Commits a record in each partition that can: who is not in sync falls behind.
+    /// Commits a record in each partition that can; replicas outside the ISR fall behind.
     fn commit_everywhere(&mut self) {
         for key in self.keys() {
             let min_isr = self.min_isr(&key);
@@ -571,7 +570,7 @@ impl Walk {
         }
     }
 
-    /// When all work is done, nobody unfit is in sync, and whoever can lead without a loss does.
+    /// Once idle, no ISR has an unusable member, and every partition that can have a clean leader has one.
     fn check_rest(&mut self) {
         while self.quorum.turn() {
             self.commit();
@@ -597,7 +596,6 @@ impl Walk {
     }
 }
 
-/// Goes one walk.
 fn walk(seed: u64, planted: PlantedSet) -> Walk {
     let mut walk = Walk::new(seed, planted);
     walk.begin();
@@ -618,10 +616,10 @@ fn rules_of_in_sync_sets_hold_on_every_walk() {
         unclean += walk.unclean;
         refused += walk.refused;
     }
-    // A walk that never comes to these would prove little.
+    // The walks must cover these cases.
     assert!(
         changes > 1000 && unclean > 40 && refused > 200,
-        "{changes} changes, {unclean} unclean elections, {refused} refusals"
+        "{changes} changes, {unclean} unclean elections, {refused} rejections"
     );
 }
 
