@@ -31,7 +31,6 @@ pub(crate) enum Completed {
     Lookup(ReadId, Result<Option<FoundOffset>, ReadError>),
 }
 
-/// How a partition changed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum PartitionChange {
     /// The log is open, or never will be.

@@ -32,7 +32,6 @@ pub(crate) enum LeaderCall {
 }
 
 impl ReplicaManager {
-    /// Takes the next request to send to a leader.
     pub(crate) fn poll_leader_call(
         &mut self,
         env: &mut Env<'_>,

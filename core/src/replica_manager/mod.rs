@@ -63,7 +63,6 @@ impl<'a> Env<'a> {
     }
 }
 
-/// All replicas of one broker.
 #[derive(Debug)]
 pub(crate) struct ReplicaManager {
     node_id: NodeId,
@@ -244,7 +243,7 @@ impl ReplicaManager {
         self.logs.truncate_logs(env, &mut self.partitions)
     }
 
-    /// Performs the partitions' duties up to the next one that concerns the broker. Sets `busy` if there were any.
+    /// Performs the partitions' actions up to the next one that concerns the broker. Sets `busy` if there were any.
     pub(crate) fn poll_duty(&mut self, busy: &mut bool) -> Option<ReplicaEvent> {
         loop {
             let (slot, duty) = self.partitions.poll_duty()?;
@@ -317,13 +316,11 @@ impl ReplicaManager {
             });
     }
 
-    /// See [`LogManager::write_final_checkpoints`].
     pub(crate) fn write_final_checkpoints(&mut self, env: &mut Env<'_>, all_closed: bool) -> bool {
         self.logs
             .write_final_checkpoints(env, &self.partitions, all_closed)
     }
 
-    /// See [`LogManager::mark_clean`].
     pub(crate) fn mark_clean(&mut self, env: &mut Env<'_>) -> bool {
         self.logs.mark_clean(env, &self.partitions)
     }

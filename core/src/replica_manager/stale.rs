@@ -93,7 +93,7 @@ impl ReplicaManager {
             partition.name().clone(),
             partition.log().end(),
         );
-        // An unfinished copy is restarted by every change of leader, and its predecessors would fill the disk.
+        // Every leader change restarts an unfinished catch-up, and the abandoned directories would fill the disk.
         let is_redundant =
             partition.log().removals().end > end && partition.assignment().isr.len() > 1;
         let directory =

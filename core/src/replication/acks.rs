@@ -1,33 +1,33 @@
-//! Produces that wait for their copies to count.
+//! Holds Produce requests until their `acks` condition is met, like Kafka's produce purgatory.
 
 use std::collections::VecDeque;
 
 use crate::ids::Offset;
 
-/// Which partition of which Produce request waits.
+/// Identifies one partition of a waiting Produce request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AckToken {
-    /// The request.
+    /// The caller's id for the request.
     pub request: u64,
-    /// The topic's place in the request.
+    /// The topic's index in the request.
     pub topic: u32,
-    /// The partition's place in the topic.
+    /// The partition's index within that topic's entry.
     pub partition: u32,
 }
 
-/// What an append waits for before it is answered.
+/// The condition for acknowledging an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
-    /// acks=0: nothing.
+    /// acks=0: no response.
     None,
-    /// acks=1: the leader's own copy counts.
+    /// acks=1: the leader has stored the batch as its flush policy requires.
     Leader,
     /// acks=-1: the high watermark has passed it.
     All,
 }
 
 impl Acks {
-    /// Reads the wire's value.
+    /// Parses the `acks` field of a Produce request.
     #[must_use]
     pub const fn from_wire(acks: i16) -> Option<Self> {
         match acks {
@@ -39,7 +39,7 @@ impl Acks {
     }
 }
 
-/// An append that was accepted; what its answer will say.
+/// The offsets and timestamp assigned to an accepted append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Accepted {
     /// Offset of the batch's first record.
@@ -70,7 +70,7 @@ impl ParkedAcks {
         queue.insert(at, (accepted, token));
     }
 
-    /// Takes the oldest append whose wait is over: `counted` is where the leader's own copy counts up to.
+    /// Takes the oldest append that can be acknowledged. The leader has stored all records below `counted`.
     pub fn pop_done(
         &mut self,
         counted: Offset,
@@ -85,7 +85,7 @@ impl ParkedAcks {
         pop(&mut self.leader, counted).or_else(|| pop(&mut self.all, high_watermark))
     }
 
-    /// Takes the newest append that reaches to or past `offset`: it was undone.
+    /// Takes the newest append with a record at or above `offset`, so that the caller can fail it.
     pub fn pop_undone(&mut self, offset: Offset) -> Option<AckToken> {
         let pop = |queue: &mut VecDeque<(Accepted, AckToken)>| {
             queue

@@ -1,8 +1,7 @@
-//! Proposals of this broker's leaders on their way to the controller: one AlterPartition request at a time (KIP-497).
+//! Batches ISR changes into AlterPartition requests, one request in flight at a time (KIP-497).
 //!
-//! A proposal stays here until the controller has answered it for good, or a newer one of its partition takes its place. What
-//! happened to a request whose answer is lost is unknown, so it is sent again: the controller applies a change to exactly
-//! the partition epoch that it names, hence once at most.
+//! A proposal stays queued until it gets a final response or a newer proposal replaces it. A request without a response is
+//! retried. That is safe because the controller applies a change only at the partition epoch that it names.
 
 use std::collections::BTreeMap;
 
@@ -14,17 +13,15 @@ use crate::{
     time::Instant,
 };
 
-/// How many partitions one request carries at most.
 const PARTITIONS_MAX: usize = 1_000;
-/// How long to wait before a request is sent again.
 const RETRY_PAUSE_MS: u64 = 50;
 
 /// One partition of an AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionAlteration {
-    /// The partition's place on this broker.
+    /// The partition's local slot.
     pub slot: SlotId,
-    /// Its name on the wire.
+    /// The topic id and partition index.
     pub partition: TopicIdPartition,
     /// The change; the leader recovery state is always RECOVERED.
     pub proposal: IsrProposal,
@@ -33,16 +30,16 @@ pub struct PartitionAlteration {
 /// An AlterPartition request to be sent to the active controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartitionAsk {
-    /// Its number, to be given back with the answer.
+    /// The request number, passed back with the response.
     pub number: u64,
-    /// What it asks for.
+    /// The proposed changes, one per partition.
     pub alterations: Vec<PartitionAlteration>,
 }
 
-/// One partition of the answer.
+/// One partition of an AlterPartition response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PartitionAltered {
-    /// The partition.
+    /// The topic id and partition index.
     pub partition: TopicIdPartition,
     /// The error, or none.
     pub error: ErrorCode,
@@ -52,20 +49,20 @@ pub struct PartitionAltered {
     pub partition_epoch: i32,
 }
 
-/// What became of a proposal.
+/// The final result of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SettledProposal {
-    /// The partition's place on this broker.
+    /// The partition's local slot.
     pub slot: SlotId,
-    /// Which proposal.
+    /// The proposal that this result belongs to.
     pub id: ProposalId,
-    /// What it means for the leader.
+    /// Whether the change was applied.
     pub answer: IsrAnswer,
-    /// Why the controller refused it, if it did.
+    /// The controller's error code.
     pub error: ErrorCode,
 }
 
-/// What the request in flight names, with its number.
+/// The number and the proposals of the request in flight.
 type InFlight = (u64, BTreeMap<TopicIdPartition, (SlotId, ProposalId)>);
 
 /// All proposals of this broker.
@@ -78,17 +75,17 @@ pub struct IsrProposals {
 }
 
 impl IsrProposals {
-    /// Takes a proposal; it replaces an older one of the same partition, which its leader has given up.
+    /// Queues a proposal, replacing any older one for the same partition.
     pub fn submit(&mut self, slot: SlotId, partition: TopicIdPartition, proposal: IsrProposal) {
         self.waiting.insert(slot, (partition, proposal));
     }
 
-    /// Drops what a partition proposed: it no longer leads, or is gone.
+    /// Drops the proposal of a partition that no longer leads or was deleted.
     pub fn withdraw(&mut self, slot: SlotId) {
         self.waiting.remove(&slot);
     }
 
-    /// Returns the next request, as this node in this broker epoch sends it; nothing while one is in flight.
+    /// Returns the next request for this node and broker epoch; `None` while one is in flight.
     pub fn poll(
         &mut self,
         now: Instant,
@@ -139,8 +136,7 @@ impl IsrProposals {
         })
     }
 
-    /// Takes the answer to a request: an error of the whole, or one answer for each partition. What is not settled by it is
-    /// sent again.
+    /// Handles a response: a top-level error or per-partition results. Unresolved proposals are retried.
     pub fn on_answer(
         &mut self,
         now: Instant,
@@ -169,7 +165,7 @@ impl IsrProposals {
                 error: altered.error,
             });
         }
-        // What is left of this request was refused for a reason that may pass.
+        // The remaining proposals of this request got a retriable error.
         let is_left = |(slot, id): &(SlotId, ProposalId)| {
             self.waiting
                 .get(slot)
@@ -181,7 +177,7 @@ impl IsrProposals {
         settled
     }
 
-    /// Takes note that a request was lost, or its answer: nobody knows which.
+    /// Handles a request that got no response, and so may or may not have been applied.
     pub fn on_failed(&mut self, now: Instant, number: u64) {
         if self
             .in_flight
@@ -192,7 +188,7 @@ impl IsrProposals {
         }
     }
 
-    /// Returns when [`IsrProposals::poll`] is to be called although nothing new was submitted.
+    /// Returns when [`IsrProposals::poll`] is due for a retry.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let is_waiting = self.in_flight.is_none() && !self.waiting.is_empty();
@@ -200,15 +196,15 @@ impl IsrProposals {
     }
 }
 
-/// Says what an answer means; `None` where it is worth another try.
+/// Classifies a partition's response; `None` if it is retriable.
 fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrAnswer> {
     Some(match altered.error {
         ErrorCode::None if altered.leader_epoch == id.leader_epoch => IsrAnswer::Accepted {
             partition_epoch: altered.partition_epoch,
         },
-        // The controller says that our partition epoch was right and that it did nothing: no other will do it either.
+        // The partition epoch matched and this controller rejected the change, so no other controller will apply it.
         ErrorCode::IneligibleReplica | ErrorCode::OperationNotAttempted => IsrAnswer::NotApplied,
-        // It knows more than we do, or has done it already.
+        // The controller has newer state, or has already applied the change.
         ErrorCode::None
         | ErrorCode::InvalidUpdateVersion
         | ErrorCode::FencedLeaderEpoch
@@ -216,7 +212,7 @@ fn conclude(altered: &PartitionAltered, id: ProposalId) -> Option<IsrAnswer> {
         | ErrorCode::InvalidRequest
         | ErrorCode::UnknownTopicOrPartition
         | ErrorCode::UnknownTopicId => IsrAnswer::AwaitMetadata,
-        // A controller that is none, or is behind what the leader already knows (NOT_CONTROLLER), must not be believed.
+        // An inactive or lagging controller (NOT_CONTROLLER) is not authoritative.
         _ => return None,
     })
 }

@@ -2,14 +2,14 @@
 
 use crate::config::BrokerSettings;
 
-/// Kafka's names, parsed.
+/// The broker's `replica.*` timing configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicationConfig {
     /// `replica.lag.time.max.ms`: a follower that has not caught up for this long leaves the ISR.
     pub replica_lag_time_max_ms: u64,
     /// `replica.fetch.backoff.ms`: how long a follower waits after an error.
     pub replica_fetch_backoff_ms: u64,
-    /// `replica.fetch.wait.max.ms`: how long the leader may wait for records before it answers.
+    /// `replica.fetch.wait.max.ms`: how long the leader may wait for records before it responds.
     pub replica_fetch_wait_max_ms: u64,
 }
 

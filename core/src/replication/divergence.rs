@@ -1,4 +1,4 @@
-//! Where two logs part: what a leader answers to a follower's claim, and where the follower then cuts (KIP-101, KIP-279).
+//! Detects log divergence by leader epoch, and finds the follower's truncation offset (KIP-101, KIP-279).
 
 use crate::{
     ids::{Epoch, Offset},
@@ -6,27 +6,26 @@ use crate::{
     planted::{Planted, PlantedSet},
 };
 
-/// The largest epoch that a leader knows at or below the one asked for, and where it ends there.
+/// The leader's largest epoch at or below the requested one, and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The epoch.
+    /// The leader epoch.
     pub epoch: Epoch,
     /// One past its last offset.
     pub end_offset: Offset,
 }
 
-/// What a leader's log says to a claim that everything below an offset is the leader's own, the last of it of an epoch.
+/// The result of checking a fetch offset and last fetched epoch against the leader's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Agreement {
-    /// The claim may be true.
+    /// No divergence was found.
     Agrees,
-    /// It is not; the common prefix ends here or before.
+    /// The common prefix ends here or earlier.
     Diverges(EpochEnd),
     /// The log does not reach back to that epoch.
     Unknown,
 }
 
-/// Compares a claim with a leader's log.
 pub(super) fn compare(
     log: &Log,
     claimed: Epoch,
@@ -45,10 +44,10 @@ pub(super) fn compare(
     Agreement::Agrees
 }
 
-/// Returns where a follower cuts its log after a leader's answer.
+/// Returns the follower's truncation offset for a diverging epoch.
 ///
-/// The leader's epoch may be one that the follower never had: what the follower holds above its own largest epoch below
-/// that one is of other leaders then, wherever the leader's epoch ends. Both sides repeat until they agree.
+/// The follower may never have had that epoch. Its records after its next lower epoch then came from other leaders, whatever the
+/// end offset is. The exchange repeats until the logs agree.
 pub(super) fn truncation_point(log: &Log, leader: EpochEnd, planted: PlantedSet) -> Offset {
     let end = log.end();
     let cut = match log.epoch_end(leader.epoch) {

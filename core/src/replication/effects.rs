@@ -1,4 +1,4 @@
-//! What a step of one partition leaves for the table to take in.
+//! Collects the output of one partition step for the partition table.
 
 use super::{AckToken, Acknowledged, AppendFailure, PartitionDuty, TopicIdPartition};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     storage::{FilePath, StorageFault},
 };
 
-/// What a step did to one partition.
+/// The results, events and actions that one step of a partition produced.
 #[derive(Debug, Default)]
 pub struct Effects {
     pub(super) acknowledged: Vec<(AckToken, Result<Acknowledged, AppendFailure>)>,
@@ -24,20 +24,20 @@ pub struct Effects {
     pub(super) gone: bool,
     pub(super) closed: bool,
     pub(super) unlinked: bool,
-    /// The folder is not this partition's: the partition is gone with it.
+    /// The directory belongs to another topic, so the partition is dropped.
     pub(super) foreign: Option<ForeignFolder>,
     pub(super) retention: Option<Offset>,
     pub(super) sync_failed: Option<(FilePath, StorageFault)>,
 }
 
-/// A folder that bears another topic's id, or none, where a partition's log should be.
+/// A partition directory whose topic id is wrong or missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ForeignFolder {
-    /// The partition's name, which is the folder's too.
+    /// The name of the partition and its directory.
     pub name: TopicPartition,
     /// The partition that wants the name.
     pub wanted_by: TopicIdPartition,
-    /// The topic that the folder names, if it names one.
+    /// The topic id found in the directory, if any.
     pub owner: Option<Uuid>,
     /// Whether it holds no record at all.
     pub is_empty: bool,

@@ -1,14 +1,14 @@
-//! What this broker fetches from one leader: one request at a time for all partitions that follow it, in an incremental
-//! fetch session (KIP-227), so that partitions at rest cost nothing.
+//! The replica fetcher for one leader. It keeps one Fetch in flight for all partitions, in an incremental fetch session (KIP-227),
+//! so that idle partitions cost nothing.
 //!
-//! | session | next request | leads to |
+//! | session | next request | next state |
 //! | --- | --- | --- |
-//! | none | all partitions that are ready, epoch 0 | open, if the leader grants one |
-//! | open | those whose position changed, and those to forget | open, with the next epoch |
-//! | in doubt | all, epoch 0, naming the old session so that the leader closes it | as none |
+//! | none | all ready partitions, epoch 0 | open, if the leader creates a session |
+//! | open | changed and forgotten partitions | open, with the next epoch |
+//! | unknown | all partitions, epoch 0, with the old id so that the leader closes it | as for none |
 //!
-//! A partition that has just taken records is waited for until they count (a write, or a group commit), so that the next
-//! request carries its new position; one that takes long is left out of the session until it is ready again.
+//! The fetcher waits for appended records to be written or fsynced, so that the next request carries the new fetch offset. A slow
+//! partition leaves the session until it is ready again.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,72 +21,71 @@ use crate::{protocol::ErrorCode, time::Instant};
 /// One partition of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchWant {
-    /// The partition.
+    /// The topic id and partition index.
     pub partition: TopicIdPartition,
-    /// What the follower says of itself.
+    /// The follower's offsets and epochs.
     pub position: FetchPosition,
 }
 
 /// A Fetch request to be sent to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchAsk {
-    /// Its number, to be given back with the answer.
+    /// The request number, passed back with the response.
     pub number: u64,
     /// The fetch session, or 0.
     pub session_id: i32,
-    /// The session's epoch; 0 asks for a new session.
+    /// The session epoch; 0 requests a new session.
     pub session_epoch: i32,
     /// How long the leader may wait for records.
     pub max_wait_ms: u64,
-    /// What to read.
+    /// The partitions to add or update.
     pub wanted: Vec<FetchWant>,
-    /// What to drop from the session.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<TopicIdPartition>,
 }
 
 /// A ListOffsets request to be sent to the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetAsk {
-    /// Its number, to be given back with the answer.
+    /// The request number, passed back with the response.
     pub number: u64,
-    /// The partition.
+    /// The topic id and partition index.
     pub partition: TopicIdPartition,
-    /// What to ask.
+    /// The offset to look up.
     pub question: OffsetQuestion,
 }
 
-/// Something to be sent to the leader.
+/// A request to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetcherAsk {
-    /// A fetch.
+    /// A Fetch request.
     Fetch(FetchAsk),
-    /// A question.
+    /// A ListOffsets request.
     Offset(OffsetAsk),
 }
 
-/// The answer to a [`FetchAsk`].
+/// The response to a [`FetchAsk`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchAnswer {
-    /// The error of the whole.
+    /// The top-level error code.
     pub error: ErrorCode,
-    /// The session that the leader granted or goes on with; 0 for none.
+    /// The id of the new or continued session; 0 for none.
     pub session_id: i32,
-    /// What was read.
+    /// The result for each partition.
     pub partitions: Vec<(TopicIdPartition, FetchedPartition)>,
 }
 
-/// The answer for one partition, with the position it answers: for [`Partition::on_fetched`](super::Partition::on_fetched).
+/// One partition's response and fetch position, for [`Partition::on_fetched`](super::Partition::on_fetched).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delivery {
-    /// The partition's place on this broker.
+    /// The partition's local slot.
     pub slot: SlotId,
     /// The position that was sent.
     pub sent: FetchPosition,
-    /// The answer.
+    /// The leader's response for this partition.
     pub answer: FetchedPartition,
 }
 
-/// The epoch that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -100,7 +99,7 @@ impl Session {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// Asks for a new session and closes this one with the same request.
+    /// Makes the next request close this session and open a new one.
     const fn doubt(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }
@@ -121,13 +120,13 @@ pub struct Fetcher {
     config: ReplicationConfig,
     followed: BTreeMap<SlotId, TopicIdPartition>,
     slots: BTreeMap<TopicIdPartition, SlotId>,
-    /// Partitions that may ask for something else than before.
+    /// Partitions whose readiness may have changed.
     news: BTreeSet<SlotId>,
     ready: BTreeMap<TopicIdPartition, FetchPosition>,
     soon: BTreeSet<SlotId>,
-    /// Partitions whose place in the session may differ from what is wanted.
+    /// Partitions whose entry in the session may be out of date.
     changed: BTreeSet<TopicIdPartition>,
-    /// What the leader's session holds, as far as it is known.
+    /// The positions last sent to the leader's session.
     sent: BTreeMap<TopicIdPartition, FetchPosition>,
     session: Session,
     in_flight: Option<u64>,
@@ -179,20 +178,20 @@ impl Fetcher {
         self.questions.retain(|_, (asking, _)| *asking != slot);
     }
 
-    /// Notes that a partition may ask for something else than before.
+    /// Records that a partition's readiness may have changed.
     pub fn wake(&mut self, slot: SlotId) {
         if self.followed.contains_key(&slot) {
             self.news.insert(slot);
         }
     }
 
-    /// Returns whether nothing follows this leader.
+    /// Returns whether no partition follows this leader.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.followed.is_empty()
     }
 
-    /// Returns what to send next. `readiness` says what a partition would ask.
+    /// Returns the next request, given each partition's `readiness`.
     pub fn poll(
         &mut self,
         now: Instant,
@@ -271,7 +270,7 @@ impl Fetcher {
             if until > now {
                 return None;
             }
-            // It takes long: the others go on without it, until it says that it is ready.
+            // Stop waiting for slow partitions. They rejoin once they are ready.
             self.soon.clear();
         }
         self.hold_until = None;
@@ -298,7 +297,7 @@ impl Fetcher {
         })
     }
 
-    /// Brings the session in line with what is ready.
+    /// Computes the partitions to update in the session, and those to forget.
     fn difference(
         &mut self,
         changed: BTreeSet<TopicIdPartition>,
@@ -319,7 +318,7 @@ impl Fetcher {
         (wanted, forgotten)
     }
 
-    /// Takes the answer to a fetch; to any but the one in flight there is nothing to take.
+    /// Handles a Fetch response. Ignores it unless its request is in flight.
     pub fn on_fetched(&mut self, now: Instant, number: u64, answer: FetchAnswer) -> Vec<Delivery> {
         if self.in_flight != Some(number) {
             return Vec::new();
@@ -335,7 +334,7 @@ impl Fetcher {
         let answered: BTreeSet<_> = answer.partitions.iter().map(|(key, _)| *key).collect();
         let all_answered = !is_full || answered.len() == self.sent.len();
         if !all_known || !all_answered || answered.len() != answer.partitions.len() {
-            // Leader and follower do not mean the same session.
+            // Leader and follower disagree about the session's contents.
             self.session.id = answer.session_id;
             self.session.doubt();
             self.pause(now);
@@ -369,7 +368,7 @@ impl Fetcher {
         }
     }
 
-    /// Takes note that a fetch, or its answer, was lost.
+    /// Handles a Fetch that got no response.
     pub fn on_failed(&mut self, now: Instant, number: u64) {
         if self.in_flight == Some(number) {
             self.in_flight = None;
@@ -378,7 +377,7 @@ impl Fetcher {
         }
     }
 
-    /// Takes the answer to a question, or its loss; returns whose it was.
+    /// Completes a ListOffsets request, successful or not, and returns its partition and query.
     pub fn on_offset(&mut self, number: u64) -> Option<(SlotId, OffsetQuestion)> {
         self.questions.remove(&number)
     }
@@ -387,7 +386,7 @@ impl Fetcher {
         self.retry_at = Some(now.plus_millis(self.config.replica_fetch_backoff_ms));
     }
 
-    /// Returns when [`Fetcher::poll`] is to be called although nothing has changed.
+    /// Returns when [`Fetcher::poll`] is next due without new input.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         [self.retry_at, self.hold_until].into_iter().flatten().min()

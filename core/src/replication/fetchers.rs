@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Fetcher, FetcherAsk, Readiness, ReplicationConfig, SlotId, TopicIdPartition};
 use crate::{ids::NodeId, time::Instant};
 
-/// All fetchers.
+/// Assigns each follower partition to its leader's fetcher.
 #[derive(Debug)]
 pub struct Fetchers {
     config: ReplicationConfig,
@@ -24,7 +24,7 @@ impl Fetchers {
         }
     }
 
-    /// Lets a partition follow a leader, and no other any more.
+    /// Moves a partition to a leader's fetcher.
     pub fn follow(&mut self, slot: SlotId, partition: TopicIdPartition, leader: NodeId) {
         self.unfollow(slot);
         self.leaders.insert(slot, leader);
@@ -34,18 +34,18 @@ impl Fetchers {
             .follow(slot, partition);
     }
 
-    /// Lets a partition follow nobody.
+    /// Stops fetching for a partition.
     pub fn unfollow(&mut self, slot: SlotId) {
         let Some(leader) = self.leaders.remove(&slot) else {
             return;
         };
         if let Some(fetcher) = self.by_leader.get_mut(&leader) {
-            // The fetcher stays: answers to what it sent are told apart by its numbers.
+            // An empty fetcher is retained, since its request numbers identify late responses.
             fetcher.unfollow(slot);
         }
     }
 
-    /// Notes that a partition may ask for something else than before.
+    /// Records that a partition's readiness may have changed.
     pub fn wake(&mut self, slot: SlotId) {
         if let Some(leader) = self.leaders.get(&slot)
             && let Some(fetcher) = self.by_leader.get_mut(leader)
@@ -54,7 +54,7 @@ impl Fetchers {
         }
     }
 
-    /// Returns the next thing to send to any leader.
+    /// Returns the next request to any leader.
     pub fn poll(
         &mut self,
         now: Instant,
@@ -65,12 +65,12 @@ impl Fetchers {
             .find_map(|(leader, fetcher)| Some((*leader, fetcher.poll(now, &mut readiness)?)))
     }
 
-    /// Gives access to the fetcher of a leader, for the answers that come from there.
+    /// Returns the fetcher that handles a leader's responses.
     pub fn fetcher(&mut self, leader: NodeId) -> Option<&mut Fetcher> {
         self.by_leader.get_mut(&leader)
     }
 
-    /// Returns the leaders that are followed: links to them are wanted.
+    /// Returns the leaders to which this broker needs a connection.
     pub fn leaders(&self) -> impl Iterator<Item = NodeId> {
         let fetchers = self.by_leader.iter();
         fetchers
@@ -78,7 +78,7 @@ impl Fetchers {
             .map(|(leader, _)| *leader)
     }
 
-    /// Returns when [`Fetchers::poll`] is to be called although nothing has changed.
+    /// Returns when [`Fetchers::poll`] is next due without new input.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         self.by_leader.values().filter_map(Fetcher::deadline).min()

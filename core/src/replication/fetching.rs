@@ -1,4 +1,4 @@
-//! Who may fetch what: leader epochs (KIP-320), divergence (KIP-595), and how far each kind of reader sees.
+//! Validates fetches and offset lookups: leader epochs (KIP-320), divergence (KIP-595) and read limits.
 
 use super::{
     EpochEnd, Partition, PartitionState,
@@ -10,44 +10,44 @@ use crate::{
     protocol::ErrorCode,
 };
 
-/// Who reads.
+/// The sender of a Fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reader {
-    /// A consumer.
+    /// A client, which reads up to the high watermark.
     Consumer {
-        /// Whether only the leader may serve it: its version of Fetch knows no other (before 11, KIP-392).
+        /// Whether its Fetch version predates follower fetching (version 11, KIP-392).
         leader_only: bool,
     },
-    /// A follower.
+    /// A replica, which also reads uncommitted records.
     Follower(NodeId),
 }
 
-/// What a Fetch says of one partition.
+/// One partition of a Fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchClaim {
-    /// Who asks.
+    /// The sender of the request.
     pub reader: Reader,
-    /// The leader epoch that the reader knows, if it says so.
+    /// The reader's current leader epoch, if sent.
     pub current_leader_epoch: Option<Epoch>,
-    /// Where it wants to read from.
+    /// The first offset to read.
     pub fetch_offset: Offset,
-    /// The epoch of the record before that, if it says so.
+    /// The epoch of the record before the fetch offset, if sent.
     pub last_fetched_epoch: Option<Epoch>,
 }
 
-/// A fetch that may be answered.
+/// How to respond to a valid fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchGrant {
     /// Records below this offset may be read.
     Read {
-        /// The limit.
+        /// The exclusive upper bound.
         limit: Offset,
     },
-    /// The reader's log is not a prefix of this one: it has to cut before it reads.
+    /// The reader's log is not a prefix of this one, so it must truncate first.
     Diverging(EpochEnd),
 }
 
-/// A fetch, or another question about a partition, that may not be answered.
+/// Why a fetch or offset lookup is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchRefusal {
     /// NOT_LEADER_OR_FOLLOWER.
@@ -87,10 +87,10 @@ impl From<FetchRefusal> for ErrorCode {
 }
 
 impl Partition {
-    /// Decides on a fetch. A follower's is to be noted with `note_fetch` once it was granted as a read.
+    /// Validates a fetch. If a follower may read, the caller must also call `note_fetch`.
     ///
     /// # Errors
-    /// Says why nothing may be read.
+    /// This replica cannot serve the reader, epoch or offset.
     pub fn check_fetch(
         &self,
         claim: &FetchClaim,
@@ -121,7 +121,7 @@ impl Partition {
                     return Err(FetchRefusal::OutOfRange);
                 }
                 Agreement::Diverges(end) => return Ok(FetchGrant::Diverging(end)),
-                // A leader of another epoch says no more than that: it neither reads nor counts anything.
+                // B17: a leader of another epoch only confirms the offset. It serves no records and records no progress.
                 Agreement::Agrees if is_unfenced && known != Some(self.assignment().epoch) => {
                     return Ok(FetchGrant::Diverging(EpochEnd {
                         epoch: claimed,
@@ -154,10 +154,10 @@ impl Partition {
         Ok(FetchGrant::Read { limit })
     }
 
-    /// Compares the leader epoch that somebody knows with this replica's (KIP-320).
+    /// Compares a request's leader epoch with this replica's (KIP-320).
     ///
     /// # Errors
-    /// Says which side is behind, or that this replica does not serve.
+    /// One side has a stale epoch, or this replica cannot serve the request.
     pub fn check_epoch(&self, known: Option<Epoch>, leader_only: bool) -> Result<(), FetchRefusal> {
         match self.state() {
             PartitionState::Offline(_) => return Err(FetchRefusal::Offline),
@@ -173,19 +173,18 @@ impl Partition {
         if leader_only && self.assignment().leader != Some(self.assignment().local) {
             return Err(FetchRefusal::NotLeader);
         }
-        // Between metadata and the end of a truncation the log is not what the epoch says.
+        // The log does not match the new epoch until its truncation has finished.
         if !self.log().is_open() || (leader_only && self.leadership().is_none()) {
             return Err(FetchRefusal::NotOpen);
         }
         Ok(())
     }
 
-    /// Answers OffsetForLeaderEpoch: the largest epoch at most `asked` that the leader knows, and its end; `None` where
-    /// Kafka answers with undefined epoch and offset.
+    /// Serves OffsetForLeaderEpoch: the largest epoch at or below the requested one, and its end offset. Returns `None` for
+    /// Kafka's undefined epoch and offset.
     ///
     /// # Errors
-    /// Says why this broker cannot answer. Only the leader of exactly the asker's epoch may: another broker's log, or this
-    /// one's at another time, is not what the asker will fetch.
+    /// This broker is not the leader in the sender's epoch, so its log may differ from the one that the sender will fetch.
     pub fn epoch_end(
         &self,
         known: Option<Epoch>,
@@ -198,11 +197,11 @@ impl Partition {
         Ok(end.map(|(epoch, end_offset)| EpochEnd { epoch, end_offset }))
     }
 
-    /// Answers ListOffsets for the latest offset: a client sees the high watermark of the leader, any other asker the log end.
+    /// Serves ListOffsets for the latest offset: the leader's high watermark for clients, otherwise the log end offset.
     ///
     /// # Errors
-    /// A new leader does not answer clients before its high watermark has reached the start of its epoch: what an earlier
-    /// leader has shown would seem to be gone (KIP-207).
+    /// A new leader rejects clients until its high watermark reaches the start of its epoch, since the latest offset could
+    /// otherwise go backwards (KIP-207).
     pub fn latest_offset(
         &self,
         known: Option<Epoch>,

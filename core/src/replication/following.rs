@@ -1,18 +1,18 @@
-//! What a follower knows of its leader, and what it would ask next.
+//! A follower's state within one leader epoch, which determines its next request.
 //!
-//! | stage | asks | leads to |
+//! | stage | request | next stage |
 //! | --- | --- | --- |
-//! | fetching | records from its end on, once all below is counted | lowering, by a diverging answer; leader's end, by OFFSET_OUT_OF_RANGE |
-//! | leader's end | ListOffsets latest | lowering, if the leader has less; leader's start |
-//! | leader's start | ListOffsets earliest | lowering, if the leader begins past our end; fetching |
-//! | copying the tail | nothing, until records that may have been acknowledged are set aside | lowering; fetching, if the copy fails |
-//! | lowering | nothing, until the recovery point on disk promises nothing past the cut | truncating |
-//! | truncating | nothing, until the log says that it is done | fetching |
+//! | fetching | Fetch, once the whole log is stored | lowering, on a diverging epoch; leader end, on OFFSET_OUT_OF_RANGE |
+//! | leader end | ListOffsets latest | lowering, if the leader's log is shorter; otherwise leader start |
+//! | leader start | ListOffsets earliest | lowering, if the leader starts past the local end; otherwise fetching |
+//! | saving the tail | none, until possibly acknowledged records are backed up | lowering; fetching, if the backup fails |
+//! | lowering | none, until the checkpoints are at or below the truncation offset | truncating |
+//! | truncating | none, until the log is truncated | fetching |
 
 use super::{EpochEnd, divergence};
 use crate::{
     ids::{Epoch, NodeId, Offset},
-    log::{AppendBatch, Log},
+    log::{AppendBatch, Log, Removals},
     planted::PlantedSet,
     protocol::ErrorCode,
     time::Instant,
@@ -20,23 +20,23 @@ use crate::{
 
 use bytes::Bytes;
 
-/// What a follower says of itself in a fetch: everything below `offset` is its counted copy.
+/// A follower's position in a Fetch. It has stored all records below `offset` as its flush policy requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FetchPosition {
     /// The leader epoch it follows.
     pub leader_epoch: Epoch,
-    /// Where to read from.
+    /// The fetch offset.
     pub offset: Offset,
     /// The epoch of its last record; `None` while it has none.
     pub last_fetched_epoch: Option<Epoch>,
     /// Its log start.
     pub log_start: Offset,
-    /// The high watermark it knows (KIP-1166). It alone is no reason for a fetch.
+    /// The follower's high watermark (KIP-1166). A change of it alone triggers no fetch.
     pub high_watermark: Offset,
 }
 
 impl FetchPosition {
-    /// Returns whether two positions ask for the same.
+    /// Returns whether two positions are equal apart from the high watermark.
     #[must_use]
     pub fn asks_the_same(&self, other: &Self) -> bool {
         Self {
@@ -49,7 +49,7 @@ impl FetchPosition {
     }
 }
 
-/// An offset of the leader that a follower has to know before it can cut.
+/// An offset that a follower looks up on the leader after OFFSET_OUT_OF_RANGE.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderOffset {
     /// The log end: ListOffsets with timestamp -1.
@@ -58,25 +58,25 @@ pub enum LeaderOffset {
     Start,
 }
 
-/// A question about the leader's offsets.
+/// A follower's ListOffsets query for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetQuestion {
     /// The leader epoch the follower follows.
     pub leader_epoch: Epoch,
-    /// Which offset.
+    /// The end of the leader's log to look up.
     pub which: LeaderOffset,
 }
 
-/// What a partition would ask its leader now.
+/// The request that a follower is ready to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Readiness {
-    /// Records.
+    /// A Fetch from this position.
     Fetch(FetchPosition),
-    /// An offset.
+    /// A ListOffsets request.
     Ask(OffsetQuestion),
-    /// Nothing yet, but shortly: a write, a group commit or a truncation is under way.
+    /// None until a write, group commit or truncation in progress ends.
     Soon,
-    /// Nothing before something else happens: it is not a follower, or waits after an error.
+    /// None for now: the replica is not a follower, or is backing off.
     Later,
 }
 
@@ -89,7 +89,7 @@ impl Readiness {
     }
 }
 
-/// What a leader answered to the fetch of one partition.
+/// One partition of the leader's Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchedPartition {
     /// The error, or none.
@@ -98,17 +98,16 @@ pub struct FetchedPartition {
     pub high_watermark: Offset,
     /// The leader's log start.
     pub log_start: Offset,
-    /// Where the logs part, if the claim was wrong.
+    /// The diverging epoch, if the follower's log is not a prefix of the leader's.
     pub diverging: Option<EpochEnd>,
-    /// The records.
+    /// The record batches, not yet validated.
     pub records: Bytes,
 }
 
-/// Where a follower cuts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cut {
     pub(super) to: Offset,
-    /// Nothing stays: the log begins anew at `to`.
+    /// Deletes all records and restarts the log at `to`.
     pub(super) fully: bool,
     /// `to` need not be a batch boundary of this log.
     pub(super) may_split_batch: bool,
@@ -137,12 +136,11 @@ impl Cut {
         }
     }
 
-    /// Returns whether nothing of the log stays.
     pub(super) fn empties(self, log: &Log) -> bool {
         self.fully || self.to < log.start()
     }
 
-    /// Returns up to where a crash in the middle of the cut surely leaves the log as it is.
+    /// Returns the offset below which the log stays intact, even after a crash during the truncation.
     pub(super) fn kept(self, log: &Log) -> Offset {
         if self.empties(log) {
             self.to.min(log.start())
@@ -168,16 +166,18 @@ pub(super) struct Following {
     pub(super) leader: NodeId,
     pub(super) epoch: Epoch,
     pub(super) stage: Stage,
-    /// Nothing is asked before this moment.
+    /// The end of the current backoff.
     pub(super) retry_at: Option<Instant>,
-    /// The leader's high watermark as last heard in this epoch.
+    /// The leader's high watermark from its last response in this epoch.
     pub(super) leader_high_watermark: Option<Offset>,
-    /// What the log begins anew with, once it is cut.
+    /// The batches to append right after a full truncation.
     pub(super) restart: Vec<AppendBatch>,
-    /// The log is taken for the leader's for the rest of the epoch, and no fetch claims it any more. Only planted bugs do that.
+    /// Skips divergence checks for the rest of the epoch. Only planted bugs set this.
     pub(super) is_trusted: bool,
     /// The next pause if the leader does not know of this epoch yet.
-    pub(super) early_pause_ms: u64,
+    early_pause_ms: u64,
+    /// The leader's removal state when this replica began to fetch from an empty log.
+    initial_removals: Option<Removals>,
     told: Option<Readiness>,
 }
 
@@ -192,11 +192,12 @@ impl Following {
             restart: Vec::new(),
             is_trusted: false,
             early_pause_ms: 10,
+            initial_removals: None,
             told: None,
         }
     }
 
-    /// Returns what this replica would ask now. `counted` is up to where its copy counts: no fetch promises more.
+    /// Returns the next request. A fetch acknowledges its offset, so it waits until `counted` reaches the log end.
     pub(super) fn readiness(
         &self,
         log: &Log,
@@ -230,25 +231,25 @@ impl Following {
         }
     }
 
-    /// Returns the epoch that a fetch claims for the last record, so that the leader compares the logs.
+    /// Returns the `LastFetchedEpoch` to send.
     fn claimed_epoch(&self, log: &Log) -> Option<Epoch> {
         log.latest_epoch().filter(|_| !self.is_trusted)
     }
 
-    /// Returns whether what would be asked has changed since this was last called.
+    /// Records the readiness and returns whether it has changed.
     pub(super) fn is_news(&mut self, readiness: Readiness) -> bool {
         let is_known = self.told.is_some_and(|told| told.asks_the_same(&readiness));
         self.told = Some(readiness);
         !is_known
     }
 
-    /// Forgets what was told: it has to be asked once more, though nothing has changed.
+    /// Makes the next step wake the fetcher even if the readiness is unchanged.
     pub(super) const fn tell_again(&mut self) {
         self.told = None;
     }
 
-    /// Returns where the log is about to be cut, while that has not begun.
-    pub(super) const fn cut(&self) -> Option<Cut> {
+    /// Returns the truncation that waits for its checkpoints, if any.
+    pub(super) const fn pending_truncation(&self) -> Option<Cut> {
         match self.stage {
             Stage::Lowering(cut) => Some(cut),
             Stage::Fetching
@@ -259,7 +260,6 @@ impl Following {
         }
     }
 
-    /// Ends a pause whose time is over.
     pub(super) fn end_pause(&mut self, now: Instant) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
@@ -268,9 +268,24 @@ impl Following {
 
     pub(super) fn pause(&mut self, now: Instant, pause_ms: u64) {
         self.retry_at = Some(now.plus_millis(pause_ms));
+        self.tell_again();
     }
 
-    /// Returns whether an answer is to the very position that this replica stands at.
+    pub(super) fn back_off(&mut self, now: Instant, pause_ms_max: u64) {
+        let pause_ms = self.early_pause_ms.min(pause_ms_max);
+        self.early_pause_ms = pause_ms.saturating_mul(2);
+        self.pause(now, pause_ms);
+    }
+
+    /// Returns whether the whole log was fetched in this epoch, with no removal on the leader since it was empty.
+    pub(super) fn check_removals(&mut self, log: &Log, leader: Removals) -> bool {
+        if log.start() == log.end() && !log.has_open_transaction() {
+            self.initial_removals = Some(leader);
+        }
+        self.initial_removals == Some(leader)
+    }
+
+    /// Returns whether `sent` is still this replica's fetch position.
     pub(super) fn is_current(&self, log: &Log, sent: &FetchPosition) -> bool {
         self.stage == Stage::Fetching
             && log.is_open()
@@ -279,7 +294,7 @@ impl Following {
             && sent.last_fetched_epoch == self.claimed_epoch(log)
     }
 
-    /// Returns where to cut after a diverging answer; `None` where the answer makes no sense.
+    /// Returns the truncation for a diverging epoch; `None` if the response is invalid.
     pub(super) fn on_diverging(log: &Log, leader: EpochEnd, planted: PlantedSet) -> Option<Cut> {
         if leader.epoch.0 < 0 || leader.end_offset < 0 {
             return None;

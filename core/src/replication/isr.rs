@@ -1,13 +1,10 @@
-//! The in-sync replicas of one leadership: what the controller has committed, and the one change in flight (KIP-497).
+//! Tracks a leader's committed ISR and the one change in flight (KIP-497).
 //!
-//! | state | leads to |
-//! | --- | --- |
-//! | committed | in flight, by a proposal |
-//! | in flight | committed, by metadata of a newer partition epoch; by the controller saying that nothing was to be done; back to what was committed, by the controller saying that it did not and will not apply the change |
+//! A change stays in flight until metadata with a newer partition epoch arrives, or until the controller responds that it was a
+//! no-op or will never be applied.
 //!
-//! A change that the controller has accepted stays in flight until the metadata log brings it. The answer alone is not
-//! enough: it may overtake a change of `min.insync.replicas` that stands before it in the log, and the high watermark
-//! would move over a smaller ISR under the old setting.
+//! A successful response is not enough. It may overtake an earlier change of `min.insync.replicas` in the metadata log, and the
+//! high watermark would then advance with a smaller ISR under the old setting.
 
 use crate::{
     ids::{Epoch, NodeId},
@@ -17,13 +14,13 @@ use crate::{
 /// A member of a proposed ISR with the incarnation for which it is proposed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IsrMember {
-    /// The member.
+    /// The member's broker id.
     pub node: NodeId,
     /// Its broker epoch, -1 while it has not fetched in this leader epoch (KIP-903).
     pub broker_epoch: i64,
 }
 
-/// Names a proposal; an answer to any but the one in flight changes nothing.
+/// Identifies a proposal, so that responses to superseded ones are ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProposalId {
     /// The leader epoch it was made in.
@@ -35,29 +32,28 @@ pub struct ProposalId {
 /// A change of the ISR that the controller is to commit: one partition of an AlterPartition request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrProposal {
-    /// Its name.
+    /// Matches the proposal with its response.
     pub id: ProposalId,
-    /// The partition epoch that it changes; the controller refuses any other.
+    /// The partition epoch that it is based on. The controller rejects it at any other.
     pub partition_epoch: i32,
     /// The whole new ISR.
     pub isr: Vec<IsrMember>,
 }
 
-/// What the controller made of a proposal, once nothing is left to be retried.
+/// The controller's final response to a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
     /// The ISR is as proposed, as of this partition epoch.
     Accepted {
-        /// The partition epoch.
+        /// The partition epoch after the change.
         partition_epoch: i32,
     },
     /// The change was not applied and never will be: INELIGIBLE_REPLICA, OPERATION_NOT_ATTEMPTED.
     NotApplied,
-    /// Our view is out of date, or what happened is unknown: newer metadata will say.
+    /// The leader's metadata is stale or the result is unknown. Newer metadata resolves the change.
     AwaitMetadata,
 }
 
-/// What a proposal would change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum IsrChange {
     Expand(NodeId),
@@ -70,18 +66,17 @@ struct InFlight {
     change: IsrChange,
 }
 
-/// The ISR.
 #[derive(Clone, Debug)]
 pub(super) struct Isr {
     committed: Vec<NodeId>,
     partition_epoch: i32,
     in_flight: Option<InFlight>,
     proposals: u64,
-    /// After a refusal nothing is proposed before this moment.
+    /// The end of the backoff after a rejection.
     not_before: Option<Instant>,
 }
 
-/// How long a leader waits after a refusal, so that its metadata can catch up with the controller's.
+/// The backoff after a rejection, which lets the leader's metadata catch up.
 pub(super) const REFUSAL_PAUSE_MS: u64 = 100;
 
 impl Isr {
@@ -107,12 +102,10 @@ impl Isr {
         self.in_flight.is_some()
     }
 
-    /// Returns whether a change may be proposed now.
     pub(super) fn may_propose(&self, now: Instant) -> bool {
         self.in_flight.is_none() && self.not_before.is_none_or(|until| until <= now)
     }
 
-    /// Returns from when on a change may be proposed, if not at once.
     pub(super) const fn not_before(&self) -> Option<Instant> {
         self.not_before
     }
@@ -126,7 +119,6 @@ impl Isr {
         joins || self.committed.contains(&node)
     }
 
-    /// Returns the replica that the change in flight adds.
     pub(super) fn joining(&self) -> Option<NodeId> {
         match &self.in_flight {
             Some(InFlight {
@@ -137,7 +129,6 @@ impl Isr {
         }
     }
 
-    /// Returns whether the change in flight removes this replica.
     pub(super) fn is_leaving(&self, node: NodeId) -> bool {
         matches!(
             &self.in_flight,
@@ -145,7 +136,7 @@ impl Isr {
         )
     }
 
-    /// Returns the maximal ISR: the high watermark rests on all of these.
+    /// Returns the maximal ISR, which bounds the high watermark.
     pub(super) fn maximal(&self) -> Vec<NodeId> {
         let mut members = self.committed.clone();
         if let Some(InFlight {
@@ -159,18 +150,19 @@ impl Isr {
         members
     }
 
-    /// Puts the addition of a replica in flight; returns its name and the new ISR.
+    /// Starts an expansion; returns its id and the proposed ISR.
     pub(super) fn expand(
         &mut self,
         leader_epoch: Epoch,
         node: NodeId,
     ) -> (ProposalId, Vec<NodeId>) {
+        debug_assert!(!self.committed.contains(&node), "already in the ISR");
         let mut isr = self.committed.clone();
         isr.push(node);
         (self.propose(leader_epoch, IsrChange::Expand(node)), isr)
     }
 
-    /// Puts the removal of replicas in flight; returns its name and the new ISR.
+    /// Starts a shrink; returns its id and the proposed ISR.
     pub(super) fn shrink(
         &mut self,
         leader_epoch: Epoch,
@@ -186,6 +178,7 @@ impl Isr {
     }
 
     fn propose(&mut self, leader_epoch: Epoch, change: IsrChange) -> ProposalId {
+        debug_assert!(!self.is_in_flight(), "two ISR changes are in flight");
         self.proposals += 1;
         let id = ProposalId {
             leader_epoch,
@@ -196,13 +189,13 @@ impl Isr {
         id
     }
 
-    /// Takes the controller's answer; returns whether the change in flight is over.
+    /// Returns whether the response ends the change in flight.
     pub(super) fn on_answer(&mut self, id: ProposalId, answer: IsrAnswer, now: Instant) -> bool {
         if self.in_flight.as_ref().is_none_or(|known| known.id != id) {
             return false;
         }
         match answer {
-            // Nothing was to be changed: no metadata will follow.
+            // The change was a no-op, so no metadata will follow.
             IsrAnswer::Accepted { partition_epoch } if partition_epoch == self.partition_epoch => {
                 self.in_flight = None;
                 true
@@ -216,7 +209,7 @@ impl Isr {
         }
     }
 
-    /// Takes what the metadata log brings of the same leader epoch; newer than what is known, it settles any change.
+    /// Applies metadata of the same leader epoch. A newer partition epoch ends the change in flight.
     pub(super) fn on_metadata(&mut self, committed: &[NodeId], partition_epoch: i32) {
         if partition_epoch > self.partition_epoch {
             self.committed = committed.to_vec();

@@ -1,4 +1,4 @@
-//! Which brokers this broker knows to be alive, and in which incarnation.
+//! Tracks the registered brokers' epochs and ISR eligibility.
 
 use std::collections::BTreeMap;
 
@@ -36,13 +36,13 @@ impl KnownBrokers {
         self.brokers.get(&node).map(|broker| broker.epoch)
     }
 
-    /// Returns whether a fetch of this incarnation comes too late: a newer one has registered (KIP-903).
+    /// Returns whether the broker has since registered with a newer epoch (KIP-903).
     #[must_use]
     pub fn is_stale(&self, node: NodeId, broker_epoch: i64) -> bool {
         broker_epoch >= 0 && self.epoch(node).is_some_and(|known| known > broker_epoch)
     }
 
-    /// Returns whether this very incarnation may join an ISR.
+    /// Returns whether the broker may join an ISR with this broker epoch.
     #[must_use]
     pub fn is_eligible(&self, node: NodeId, broker_epoch: i64) -> bool {
         self.brokers

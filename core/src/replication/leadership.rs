@@ -1,4 +1,4 @@
-//! What a leader knows about its epoch: who is in sync, what their copies count for, where the high watermark may stand.
+//! A leader's state within one epoch: follower progress, ISR changes and the high watermark.
 
 use std::collections::BTreeMap;
 
@@ -12,18 +12,18 @@ use crate::{
     time::Instant,
 };
 
-/// What the controller has committed about a partition, as one of its replicas sees it.
+/// A partition's committed leader, epochs, replicas and ISR, as one replica sees them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderAssignment {
     /// The leader epoch.
     pub epoch: Epoch,
-    /// The partition epoch: it rises with each change of what stands here.
+    /// The partition epoch, which increases with every change of the assignment.
     pub partition_epoch: i32,
     /// The leader; `None` while there is none.
     pub leader: Option<NodeId>,
-    /// This node.
+    /// The id of this broker.
     pub local: NodeId,
-    /// All replicas.
+    /// The assigned replicas, including those being added.
     pub replicas: Vec<NodeId>,
     /// How many of them a reassignment is about to add: they do not count for the replication factor yet.
     pub adding: usize,
@@ -45,23 +45,21 @@ impl LeaderAssignment {
     }
 }
 
-/// What a leadership's decisions depend on beside its own state.
+/// The time and configs that a leader's decisions depend on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LeaderView {
     pub(super) now: Instant,
-    /// `min.insync.replicas`.
     pub(super) min_insync_replicas: usize,
     /// `replica.lag.time.max.ms`.
     pub(super) lag_max_ms: u64,
     pub(super) planted: PlantedSet,
 }
 
-/// One leadership of one partition.
+/// The leader's state for one partition and epoch.
 ///
-/// The high watermark is the smallest counted position of the *maximal* ISR: members that the controller has committed, and
-/// those that a change in flight would add (KIP-497). It moves only while the committed ISR has at least the effective
-/// `min.insync.replicas`, which is never more than there are replicas. A replica that is about to join holds it back too, so
-/// that it can join (as in Kafka).
+/// The high watermark is the lowest stored offset in the *maximal* ISR: the committed members and any being added (KIP-497). It
+/// advances only while the committed ISR meets `min.insync.replicas`, capped at the replication factor. As in Kafka, a caught-up
+/// replica outside the ISR also holds it back, so that the replica can join.
 #[derive(Clone, Debug)]
 pub struct Leadership {
     epoch: Epoch,
@@ -69,19 +67,18 @@ pub struct Leadership {
     replication_factor: usize,
     isr: Isr,
     followers: BTreeMap<NodeId, FollowerProgress>,
-    /// Up to where this node's own copy counts.
+    /// The end of the records that the leader has stored as its flush policy requires.
     counted: Option<Offset>,
-    /// Up to where followers may read.
+    /// The end of the records that followers may read.
     end: Offset,
-    /// By which rule the copies of the whole ISR are known to count.
+    /// The flush policy that the whole ISR is known to apply.
     rule: FlushRule,
 }
 
 impl Leadership {
-    /// Starts a leadership whose first record will be at `log_end`.
+    /// Starts a leader epoch at `log_end`.
     ///
-    /// A follower that fetches in this epoch has applied all metadata up to its beginning, so that it follows `rule` if that
-    /// was in force here: its fetch offset is the report that all up to it counts.
+    /// A follower that fetches in this epoch has applied all earlier metadata, so its fetch offsets honour the given flush policy.
     #[must_use]
     pub fn new(
         assignment: &LeaderAssignment,
@@ -143,7 +140,7 @@ impl Leadership {
         self.isr.is_in_flight()
     }
 
-    /// Returns what is known of a follower; `None` if the node is not one.
+    /// Returns a follower's progress; `None` if the node is not a follower.
     #[must_use]
     pub fn follower(&self, node: NodeId) -> Option<&FollowerProgress> {
         self.followers.get(&node)
@@ -156,7 +153,7 @@ impl Leadership {
             .map(|(node, progress)| (*node, progress))
     }
 
-    /// Returns up to where the copy of each follower counts that has fetched in this epoch.
+    /// Returns the fetch offset of each follower that has fetched in this epoch.
     #[must_use]
     pub fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
         self.followers()
@@ -164,19 +161,19 @@ impl Leadership {
             .collect()
     }
 
-    /// Returns by which rule the whole ISR's copies count. A switch to `durable` is in force from the next leader epoch on:
-    /// only then every follower is known to have heard of it and to report nothing that is not flushed.
+    /// Returns the flush policy that the whole ISR applies. A switch to `durable` takes effect in the next leader epoch: only then
+    /// is every follower known to report fsynced offsets only.
     #[must_use]
     pub const fn rule_in_force(&self) -> FlushRule {
         self.rule
     }
 
-    /// Notes that followers need not flush any more: until the next epoch nobody knows who still does.
+    /// Records that followers may stop fsyncing, for the rest of this epoch.
     pub(super) const fn weaken_rule(&mut self) {
         self.rule = FlushRule::Replicated;
     }
 
-    /// Returns how many in-sync replicas an acks=-1 write needs, of a setting of `min_insync_replicas`.
+    /// Returns `min_insync_replicas`, capped at the replication factor.
     #[must_use]
     pub fn effective_min_isr(&self, min_insync_replicas: usize) -> usize {
         min_insync_replicas.min(self.replication_factor)
@@ -188,12 +185,12 @@ impl Leadership {
         self.isr.committed().len() >= self.effective_min_isr(min_insync_replicas)
     }
 
-    /// Notes up to where this node's own copy counts.
+    /// Records that the leader has stored all records below `up_to` as its flush policy requires.
     pub fn count_local(&mut self, up_to: Offset) {
         self.counted = self.counted.max(Some(up_to));
     }
 
-    /// Notes up to where followers may read; returns whether they are to be told.
+    /// Updates the end that followers may read; returns whether to wake their fetches.
     pub(super) fn on_end(&mut self, end: Offset, now: Instant) -> bool {
         let grew = end > self.end && !self.followers.is_empty();
         if end != self.end {
@@ -214,7 +211,7 @@ impl Leadership {
         }
     }
 
-    /// Returns where the high watermark may stand; `None` while it must not move.
+    /// Returns the candidate high watermark; `None` while it must not advance.
     pub(super) fn high_watermark(&self, view: &LeaderView) -> Option<Offset> {
         if !self.has_min_isr(view.min_insync_replicas) && !view.planted.has(Planted::B05) {
             return None;
@@ -237,14 +234,13 @@ impl Leadership {
         Some(lowest)
     }
 
-    /// Takes a follower's fetch.
     pub(super) fn on_fetch(&mut self, fetch: &FollowerFetch, is_eligible: bool, now: Instant) {
         if let Some(follower) = self.followers.get_mut(&fetch.node) {
             follower.on_fetch(fetch, self.end, is_eligible, now);
         }
     }
 
-    /// Looks anew at whether a follower may join the ISR: what is known of its broker has changed.
+    /// Rechecks a follower's ISR eligibility after its broker's registration changed.
     pub(super) fn on_broker(&mut self, node: NodeId, brokers: &KnownBrokers, planted: PlantedSet) {
         if let Some(follower) = self.followers.get_mut(&node) {
             if let (true, Some(epoch)) = (planted.has(Planted::B06), brokers.epoch(node)) {
@@ -255,11 +251,11 @@ impl Leadership {
         }
     }
 
-    /// Proposes to add a follower that may join the ISR: one at or past the high watermark **and** the start of this epoch.
-    /// What lies between an old high watermark and the epoch's start may be committed.
+    /// Proposes to add a follower that has reached both the high watermark **and** the start of this epoch. Records between the
+    /// two may be committed.
     ///
-    /// Not only its own fetch is an occasion: a follower that came level while another change was in flight, and then rests,
-    /// does not fetch again (KIP-227). One that was removed because it lagged does.
+    /// This runs on every step, because an idle follower that caught up during another ISR change does not fetch again (KIP-227).
+    /// One that was removed for lagging does.
     pub(super) fn maybe_expand(
         &mut self,
         high_watermark: Offset,
@@ -321,7 +317,7 @@ impl Leadership {
         Some(self.proposal(id, &isr))
     }
 
-    /// Returns when [`Leadership::maybe_shrink`] is next due: never, while all members have all that the leader has.
+    /// Returns when [`Leadership::maybe_shrink`] is next due; `None` while all members are caught up.
     pub(super) fn deadline(&self, lag_max_ms: u64) -> Option<Instant> {
         if self.isr.is_in_flight() {
             return None;
@@ -350,7 +346,7 @@ impl Leadership {
         }
     }
 
-    /// Takes the controller's answer to a proposal; returns whether the change in flight is over.
+    /// Returns whether the controller's response ends the change in flight.
     pub(super) fn on_answer(&mut self, id: ProposalId, answer: IsrAnswer, now: Instant) -> bool {
         let joining = self.isr.joining();
         let is_over = self.isr.on_answer(id, answer, now);
@@ -363,7 +359,7 @@ impl Leadership {
         is_over
     }
 
-    /// Takes newer metadata of the same leader epoch.
+    /// Applies newer metadata of the same leader epoch.
     pub(super) fn on_metadata(&mut self, assignment: &LeaderAssignment) {
         self.replication_factor = assignment.replication_factor();
         self.followers

@@ -1,12 +1,14 @@
-//! Replication: what a copy counts for, when an append is answered, how far readers may see.
+//! Leader and follower logic: ISR, acks and the high watermark.
 //!
-//! A [`Partition`] decides for one replica, as leader or as follower; [`Partitions`] is the table of all on this broker. What
-//! partitions need from elsewhere they say as [`PartitionDuty`]; what requests wait for, as [`Outcome`].
+//! A [`Partition`] is one replica, and [`Partitions`] is the table of all replicas on this broker. They request work from the
+//! broker with a [`PartitionDuty`] and report results with an [`Outcome`]. A record is *stored* on a replica once it is written or
+//! fsynced, whichever the topic's [`FlushRule`] requires.
 //!
-//! What the host must guarantee: assignments come in the order of the metadata log, and none before this broker has applied
-//! its own registration (a broker that restarts must not lead in an epoch of its earlier life); a fetch is checked with
-//! [`Partition::check_fetch`], read, and noted with [`Partition::note_fetch`] in one step; a duty is done once or, like a
-//! proposal to the controller, repeated until its answer is known.
+//! The caller must:
+//! - apply assignments in metadata log order, and only after its own registration, so that a restarted broker never leads in an
+//!   epoch from before the restart;
+//! - call [`Partition::check_fetch`], read, and call [`Partition::note_fetch`] in one step;
+//! - perform each action once, and retry an ISR proposal until its result is known.
 
 mod acks;
 mod alter_partition;
@@ -69,7 +71,7 @@ pub(crate) use throttle::{RateLimit, Throttle};
 pub use crate::event::PayloadFault;
 use crate::ids::Uuid;
 
-/// A partition as brokers name it to one another: no name that a new topic may bear again (KIP-516).
+/// Identifies a partition by topic id, which a recreated topic never reuses (KIP-516).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicIdPartition {
     /// The topic's id.

@@ -1,4 +1,4 @@
-//! What the table needs to know of a partition that is added to it.
+//! The parameters for adding a partition to the table.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use crate::{
 /// A partition to be added.
 #[derive(Debug)]
 pub struct NewPartition {
-    /// Its name.
+    /// The topic name and partition index.
     pub name: TopicPartition,
     /// Its topic's id.
     pub topic_id: Uuid,
     /// The log directory.
     pub root: FilePath,
-    /// What checkpoints know of it.
+    /// The checkpointed state to open the log with.
     pub hint: OpenHint,
-    /// Its settings.
+    /// The topic's configs.
     pub settings: Arc<TopicSettings>,
-    /// Who leads it.
+    /// The committed leader, replicas and ISR.
     pub assignment: LeaderAssignment,
-    /// Whether a clean stop may vouch for it without opening it.
+    /// Whether the log was shut down cleanly or is new, so that a clean shutdown need not open it.
     pub vouched: bool,
 }

@@ -8,7 +8,7 @@ use crate::{
     storage::{FilePath, StorageFault},
 };
 
-/// Something that a request waits for.
+/// A result or state change that a request may be waiting for.
 #[derive(Debug)]
 pub enum Outcome {
     /// An append was acknowledged, or failed.
@@ -21,18 +21,18 @@ pub enum Outcome {
     Opened(SlotId),
     /// A high watermark moved.
     Moved(SlotId),
-    /// Somebody else leads now, or the log is gone: requests that wait for more of it are to be looked at.
+    /// The leader changed or the log is gone, so delayed requests must be rechecked.
     Changed(SlotId),
-    /// A log has written all that a clean stop needs.
+    /// A log has written everything that a clean shutdown needs.
     Closed(SlotId),
-    /// Retention no longer keeps what lies below an offset.
+    /// The records below an offset are past retention.
     RetentionDue(SlotId, Offset),
-    /// A deleted log's folder name is durably free.
+    /// A deleted log's directory name is durably free.
     Unlinked(TopicPartition),
-    /// A partition is gone again: its folder is another's.
+    /// A partition was dropped because its directory belongs to another topic.
     Foreign(SlotId, ForeignFolder),
-    /// A sync failed: the log directory must be given up.
+    /// An fsync failed, which is fatal for the log directory.
     SyncFailed(FilePath, StorageFault),
-    /// Something to tell.
+    /// An event for the broker to emit.
     Told(Event),
 }

@@ -1,4 +1,4 @@
-//! The records of a fetch answer: what a follower takes of them, and what it refuses.
+//! Validates the batches of a Fetch response before a follower appends them.
 
 use bytes::Bytes;
 
@@ -9,7 +9,7 @@ use crate::{
     log::AppendBatch,
 };
 
-/// What the batches of an answer have to continue.
+/// The state of the log that the fetched batches must continue.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Expected {
     /// The follower's log end.
@@ -18,7 +18,6 @@ pub(super) struct Expected {
     pub(super) is_empty: bool,
     /// The epoch of the follower's last record.
     pub(super) latest: Option<Epoch>,
-    /// The epoch of the leader that answers.
     pub(super) leader_epoch: Epoch,
     /// A batch that starts below this offset may follow a gap, as compaction leaves them.
     pub(super) gaps_below: Offset,
@@ -28,7 +27,7 @@ pub(super) struct Expected {
 #[derive(Debug, Default)]
 pub(super) struct Payload {
     pub(super) batches: Vec<AppendBatch>,
-    /// Where the log has to begin anew: its start lies within the first batch.
+    /// The offset at which to restart the log, if its start lies inside the first batch.
     pub(super) restart_at: Option<Offset>,
     /// The batches come from a compacted log.
     pub(super) has_gaps: bool,

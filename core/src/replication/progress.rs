@@ -1,35 +1,33 @@
-//! What a leader knows of one follower, from that follower's own fetches in this leader epoch.
+//! Tracks one follower's offset and lag from its fetches in the current leader epoch.
 
 use crate::{
     ids::{NodeId, Offset},
     time::Instant,
 };
 
-/// A fetch of a follower that passed every check: what it says of the follower's copy.
+/// A follower's validated fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// The follower.
+    /// The follower's broker id.
     pub node: NodeId,
     /// The follower's broker epoch, -1 where its version of Fetch does not carry it (KIP-903).
     pub broker_epoch: i64,
-    /// Everything below this offset is a counted copy: the promise of a fetch offset.
+    /// The follower has stored all records below this offset as its flush policy requires.
     pub fetch_offset: Offset,
     /// The follower's log start.
     pub log_start: Offset,
 }
 
-/// One follower as the leader sees it. Nothing is carried over from an earlier leader epoch: a replica that was removed,
-/// wiped and added again would otherwise be believed to hold what it lost (KIP-966).
+/// The leader's view of one follower. It is reset in every leader epoch, since a replica that was removed, wiped and added again
+/// would otherwise keep its old offset (KIP-966).
 #[derive(Clone, Debug, Default)]
 pub struct FollowerProgress {
     end: Option<Offset>,
     log_start: Option<Offset>,
     broker_epoch: Option<i64>,
-    /// When it last held everything that the leader had.
     caught_up: Option<Instant>,
     /// Its last fetch, and the leader's end at that moment.
     last_fetch: Option<(Instant, Offset)>,
-    /// Whether it could join the ISR when that was last looked at.
     is_eligible: bool,
     /// The controller rejected its addition to the ISR, and nothing has been learned since.
     is_rejected: bool,
@@ -38,7 +36,7 @@ pub struct FollowerProgress {
 }
 
 impl FollowerProgress {
-    /// Begins with a leader epoch. A member of the ISR is given the whole lag time to report; others hold nothing back.
+    /// An ISR member starts with the full lag time for its first fetch. Other replicas do not hold back the high watermark.
     pub(super) fn new(is_in_sync: bool, now: Instant) -> Self {
         Self {
             caught_up: is_in_sync.then_some(now),
@@ -46,7 +44,6 @@ impl FollowerProgress {
         }
     }
 
-    /// Takes what a fetch says, while the leader's log ends at `leader_end`.
     pub(super) fn on_fetch(
         &mut self,
         fetch: &FollowerFetch,
@@ -61,8 +58,8 @@ impl FollowerProgress {
         }
         let is_same = fetch.broker_epoch >= 0 && self.broker_epoch == Some(fetch.broker_epoch);
         if is_same && self.end > Some(end) {
-            // What one incarnation holds only grows in a leader epoch: later fetches have overtaken this one. A follower at rest would
-            // not put it right (KIP-227).
+            // A fetch offset only grows within one broker epoch and leader epoch, so this fetch was reordered. An idle follower
+            // would never correct it (KIP-227).
             return;
         }
         if end >= leader_end {
@@ -70,7 +67,7 @@ impl FollowerProgress {
         } else if let Some((at, end_then)) = self.last_fetch
             && end >= end_then
         {
-            // It has by now what the leader had at its last fetch: it was caught up with that moment.
+            // The follower has reached the leader's end as of its previous fetch, so it was caught up at that time.
             self.caught_up = self.caught_up.max(Some(at));
         }
         self.end = Some(end);
@@ -81,26 +78,26 @@ impl FollowerProgress {
         self.is_late = false;
     }
 
-    /// Notes that the leader's end leaves `old_end`: who stood there was caught up until now. Followers of an idle partition
-    /// need no fetch to stay in sync (KIP-227).
+    /// A follower at `old_end` was caught up until now. Followers of an idle partition thus stay in sync without fetching
+    /// (KIP-227).
     pub(super) fn on_leader_grew(&mut self, old_end: Offset, now: Instant) {
         if self.end == Some(old_end) {
             self.caught_up = self.caught_up.max(Some(now));
         }
     }
 
-    /// Notes that it lagged for too long: however little it misses, it has to be heard of before it can join again. The high watermark
-    /// does not leave it behind while too few replicas are in sync.
+    /// Requires a new fetch before a lagging follower rejoins. Its offset alone may qualify, because the high watermark stalls
+    /// below the min ISR.
     pub(super) const fn fell_behind(&mut self) {
         self.is_late = true;
     }
 
-    /// Notes that it is proposed for the ISR: from here on its lag is measured.
+    /// Restarts the lag timer when the follower is proposed for the ISR.
     pub(super) fn admitted(&mut self, now: Instant) {
         self.caught_up = self.caught_up.max(Some(now));
     }
 
-    /// Returns when it falls out of sync if it does not move; `None` while it has all that the leader has.
+    /// Returns when the follower falls out of sync without progress; `None` while it is at the leader's end.
     pub(super) fn lag_deadline(&self, leader_end: Offset, lag_max_ms: u64) -> Option<Instant> {
         if self.end == Some(leader_end) {
             return None;
@@ -109,7 +106,7 @@ impl FollowerProgress {
         Some(since.plus_millis(lag_max_ms))
     }
 
-    /// Returns whether it holds, or lately held, all that the leader has.
+    /// Returns whether the follower was at the leader's end within the lag limit.
     pub(super) fn is_caught_up(&self, leader_end: Offset, lag_max_ms: u64, now: Instant) -> bool {
         self.end == Some(leader_end)
             || self
@@ -117,33 +114,30 @@ impl FollowerProgress {
                 .is_some_and(|since| now < since.plus_millis(lag_max_ms))
     }
 
-    /// Notes whether it could join the ISR as far as is known now.
     pub(super) const fn set_eligible(&mut self, is_eligible: bool) {
         self.is_eligible = is_eligible;
         self.is_rejected = false;
     }
 
-    /// Notes whether the controller's last word was to reject its addition to the ISR.
     pub(super) const fn set_rejected(&mut self, is_rejected: bool) {
         self.is_rejected = is_rejected;
     }
 
-    /// Takes what an earlier incarnation said for what this one has (catalogue B06).
+    /// Attributes an earlier incarnation's progress to this broker epoch (catalogue B06).
     pub(super) const fn set_broker_epoch(&mut self, epoch: i64) {
         self.broker_epoch = Some(epoch);
     }
 
-    /// Returns whether it could join the ISR when that was last looked at.
     pub(super) const fn is_eligible(&self) -> bool {
         self.is_eligible && !self.is_rejected
     }
 
-    /// Returns whether it may be proposed for the ISR, if it has enough.
+    /// Returns whether the follower may be proposed for the ISR once its offset suffices.
     pub(super) const fn may_join(&self) -> bool {
         self.is_eligible() && !self.is_late
     }
 
-    /// Returns one past the last offset of its counted copy; `None` before its first fetch in this leader epoch.
+    /// Returns the follower's fetch offset; `None` before its first fetch in this leader epoch.
     #[must_use]
     pub const fn end(&self) -> Option<Offset> {
         self.end
@@ -161,7 +155,7 @@ impl FollowerProgress {
         self.broker_epoch
     }
 
-    /// Returns when it last held everything that the leader had.
+    /// Returns when the follower was last caught up.
     #[must_use]
     pub const fn caught_up(&self) -> Option<Instant> {
         self.caught_up

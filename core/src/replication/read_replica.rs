@@ -1,4 +1,4 @@
-//! Which replica a consumer should read from: one in its own rack, if any is near enough to the leader (KIP-392).
+//! Selects a consumer's preferred read replica by rack (KIP-392).
 
 use super::{FollowerProgress, Leadership};
 use crate::{
@@ -9,13 +9,13 @@ use crate::{
 /// A replica that a consumer could read from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadableReplica<'a> {
-    /// The broker.
+    /// The replica's broker id.
     pub node: NodeId,
     /// Its rack; empty if it names none.
     pub rack: &'a str,
     /// One past its last record.
     pub end: Offset,
-    /// When it last held everything that the leader had; `None` for the leader itself.
+    /// When the replica was last caught up; `None` for the leader.
     pub caught_up: Option<Instant>,
 }
 
@@ -37,8 +37,8 @@ impl Leadership {
     }
 }
 
-/// Selects as Kafka's `RackAwareReplicaSelector` does: the leader if it stands in the consumer's rack, else the follower of
-/// that rack that has the most, else `None`: the consumer stays with the leader.
+/// Selects like Kafka's `RackAwareReplicaSelector`: the leader if it is in the consumer's rack, otherwise that rack's most
+/// caught-up follower. With `None` the consumer stays with the leader.
 #[must_use]
 pub fn preferred_read_replica(
     client_rack: &str,

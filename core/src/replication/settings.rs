@@ -9,14 +9,14 @@ use crate::{
     log,
 };
 
-/// What a partition's machines need of its topic's configuration.
+/// The topic configs that a partition uses.
 #[derive(Clone, Debug)]
 pub struct TopicSettings {
-    /// For the log.
+    /// The segment, retention and compaction configs.
     pub log: Arc<log::LogConfig>,
-    /// For checking what clients send.
+    /// The limits for validating produced batches.
     pub produce_rules: ProduceRules,
-    /// When a copy counts.
+    /// The flush policy.
     pub rule: FlushRule,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,

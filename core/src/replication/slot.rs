@@ -1,8 +1,8 @@
-//! A partition's place on this broker.
+//! Identifies a partition within this broker.
 
 use crate::storage::Owner;
 
-/// A partition's place in the table; never reused within one incarnation.
+/// A partition's index in the table; never reused until the broker restarts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SlotId(u32);
 
@@ -10,12 +10,10 @@ pub struct SlotId(u32);
 const FIRST_OWNER: u32 = 64;
 
 impl SlotId {
-    /// Names the place at this index; `None` if there can be no such place.
     pub(super) fn new(index: usize) -> Option<Self> {
         u32::try_from(index).ok().map(Self)
     }
 
-    /// Returns the place's index.
     pub(super) fn index(self) -> Option<usize> {
         usize::try_from(self.0).ok()
     }

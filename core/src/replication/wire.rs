@@ -1,5 +1,4 @@
-//! What brokers say to one another about partitions, between this module's types and Kafka's messages: a follower's Fetch and
-//! ListOffsets, a leader's AlterPartition.
+//! Converts between this module's types and Kafka's Fetch, ListOffsets and AlterPartition messages.
 
 use std::collections::BTreeMap;
 
@@ -30,15 +29,14 @@ pub const LIST_OFFSETS: i16 = 11;
 const LATEST: i64 = -1;
 /// ListOffsets' timestamp for the log start.
 const EARLIEST: i64 = -2;
-/// "Not known".
 const UNKNOWN: i32 = -1;
 
-/// Who asks, and how much it takes.
+/// A follower's identity and fetch size limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Follower {
-    /// The broker.
+    /// The follower's broker id.
     pub node: NodeId,
-    /// Its epoch: a fetch of an earlier incarnation proves nothing (KIP-903).
+    /// The broker epoch, which fences fetches from earlier incarnations (KIP-903).
     pub broker_epoch: i64,
     /// Its log directory (KIP-858).
     pub directory: Uuid,
@@ -50,7 +48,7 @@ pub struct Follower {
     pub answer_bytes_min: i32,
 }
 
-/// Writes a fetch.
+/// Builds a Fetch request.
 #[must_use]
 pub fn fetch_request(follower: &Follower, ask: &FetchAsk) -> FetchRequestData {
     let mut topics: BTreeMap<Uuid, Vec<fetch_request::FetchPartition>> = BTreeMap::new();
@@ -101,7 +99,7 @@ pub fn fetch_request(follower: &Follower, ask: &FetchAsk) -> FetchRequestData {
         .with_forgotten_topics_data(forgotten.collect())
 }
 
-/// Reads the answer to a fetch.
+/// Converts a Fetch response.
 #[must_use]
 pub fn fetch_answer(answer: FetchResponseData) -> FetchAnswer {
     let mut partitions = Vec::new();
@@ -162,12 +160,12 @@ fn fetched(partition: fetch_response::PartitionData) -> FetchedPartition {
     }
 }
 
-/// An error that this release does not know is one that may pass.
+/// An unknown error code is treated as retriable.
 fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-/// Writes a question about a leader's offsets.
+/// Builds a ListOffsets request for one partition.
 #[must_use]
 pub fn offset_request(
     follower: &Follower,
@@ -196,10 +194,10 @@ pub fn offset_request(
     }
 }
 
-/// Reads the answer to a question about offsets, which named one partition.
+/// Returns the offset in a ListOffsets response for one partition.
 ///
 /// # Errors
-/// The error that the leader answered.
+/// The leader's error code.
 pub fn offset_answer(answer: &ListOffsetsResponseData) -> Result<Offset, ErrorCode> {
     let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
     let partition = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
@@ -209,7 +207,7 @@ pub fn offset_answer(answer: &ListOffsetsResponseData) -> Result<Offset, ErrorCo
     }
 }
 
-/// Writes a proposal of in-sync sets.
+/// Builds an AlterPartition request.
 #[must_use]
 pub fn alter_request(
     node: NodeId,
@@ -245,10 +243,10 @@ pub fn alter_request(
         .with_topics(topics.collect())
 }
 
-/// Reads the answer to a proposal.
+/// Converts an AlterPartition response.
 ///
 /// # Errors
-/// The error of the whole.
+/// The top-level error code.
 pub fn alter_answer(
     answer: &AlterPartitionResponseData,
 ) -> Result<Vec<PartitionAltered>, ErrorCode> {

@@ -1,4 +1,4 @@
-//! Checkpoints, log starts and retention: what is written about logs, and when.
+//! Writes the checkpoint files, persists log start offsets and applies retention.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,6 @@ use crate::{
 };
 
 impl LogManager {
-    /// Takes a completion of a checkpoint's replacement.
     pub(super) fn on_checkpoint_completion(
         &mut self,
         env: &mut Env<'_>,
@@ -53,7 +52,7 @@ impl LogManager {
 
     fn on_checkpoint_failed(&mut self, env: &Env<'_>, kind: CheckpointKind, fault: StorageFault) {
         let path = self.root.join(kind.file_name());
-        // A full disk costs nothing but a later recovery; anything else is the device.
+        // A full disk only lengthens a later recovery. Any other error is a device failure.
         let is_harmless = fault.kind == FaultKind::NoSpace
             && !matches!(
                 kind,
@@ -96,7 +95,7 @@ impl LogManager {
         }
     }
 
-    /// Starts to make wanted log starts durable.
+    /// Starts to checkpoint the requested log start offsets.
     pub(super) fn write_log_starts(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         let kind = CheckpointKind::LogStart;
         let is_due = self.log_starts.is_due()
@@ -113,8 +112,8 @@ impl LogManager {
             .write(env.io.storage, CheckpointKind::LogStart, content);
     }
 
-    /// Returns whether the folders of all logs whose start is to move durably name their topics; sees to those that do not. A start
-    /// that only the checkpoint knows would else be lost with the name.
+    /// Returns whether every log whose start will move has a durable topic id in its directory, and schedules the missing fsyncs.
+    /// Otherwise a crash could lose the id, and with it the checkpointed start.
     fn bear_names(&self, partitions: &mut Partitions) -> bool {
         let moving = self.log_starts.wanted().chain(self.new_starts.wanted());
         let is_unnamed = |slot: &SlotId| {
@@ -147,7 +146,7 @@ impl LogManager {
             .on_checkpoint_ended(CheckpointKind::LogStart, true);
     }
 
-    /// Lets every open log say what retention no longer covers, and opens those that were not looked at yet.
+    /// Applies retention to every open log, and opens the logs that have not been checked yet.
     pub(super) fn apply_retention(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         let now = env.io.now.wall;
         let slots: Vec<SlotId> = partitions.iter().map(|(slot, _)| slot).collect();
@@ -187,7 +186,7 @@ impl LogManager {
             .write(env.io.storage, CheckpointKind::RecoveryPoint, content);
     }
 
-    /// Writes down how far logs were synced: right behind the group commit that did it, with nobody waiting.
+    /// Writes the flushed offsets right after the group commit that advanced them. No request waits for this.
     pub(super) fn write_synced_marks(&mut self, env: &mut Env<'_>, partitions: &mut Partitions) {
         for slot in partitions.take_synced() {
             let partition = partitions.get(slot);
@@ -223,7 +222,7 @@ impl LogManager {
         }
     }
 
-    /// Replaces the high-watermark checkpoint at once where a log waits for that.
+    /// Replaces the high-watermark checkpoint at once if a log waits for it.
     pub(super) fn write_lowered_watermarks(&mut self, env: &mut Env<'_>, partitions: &Partitions) {
         if self.new_watermarks.is_due(env.io.now.instant) {
             self.write_high_watermarks(env, partitions);
@@ -272,7 +271,7 @@ impl LogManager {
                 .moved(slot)
                 .map_or(start, |moved| moved.max(start))
         });
-        // A checksum must not vouch for an entry that was only copied from a file without one.
+        // A checksum must not cover an entry that was only copied from a file without one.
         let is_unverified = |log: &Log| log.integrity.is_start_unverified && log.start() > 0;
         if partitions
             .iter()
@@ -283,7 +282,7 @@ impl LogManager {
         encode(env, &entries)
     }
 
-    /// Gathers an offset of every partition; 0 says nothing and is left out.
+    /// Collects one offset per partition, omitting zeros.
     fn offsets(
         partitions: &Partitions,
         offset: impl Fn(SlotId, &Partition) -> Offset,

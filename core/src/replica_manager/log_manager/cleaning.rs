@@ -1,4 +1,4 @@
-//! Gives the compacted logs their turns. One pass runs at a time, so the broker holds one offset map.
+//! Schedules log compaction. One pass runs at a time, so the broker holds one offset map.
 
 use std::collections::VecDeque;
 
@@ -46,7 +46,6 @@ impl CleanerSchedule {
             .then(|| self.resume.unwrap_or(self.next_round))
     }
 
-    /// Notices the end of the running pass.
     pub(super) fn end_turn(&mut self, now: Instant, partitions: &Partitions) {
         if let Some((slot, first_dirty)) = self.running {
             match partitions.get(slot).map(|partition| partition.log()) {

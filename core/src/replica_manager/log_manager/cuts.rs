@@ -1,14 +1,13 @@
-//! Logs that are to be cut as soon as nothing on disk says more than the cut leaves.
+//! Delays each follower truncation until no checkpoint exceeds the truncation offset.
 //!
-//! A follower whose log is no prefix of its leader's loses records that were synced. A crash after the first byte is gone, while
-//! the recovery-point checkpoint or the synced mark still speak of them, would find damage where there is none. So both are lowered
-//! first, durably.
+//! A diverged follower truncates fsynced records. If the recovery point or the flushed offset still covered them after a crash,
+//! recovery would report corruption. Both are therefore lowered durably first.
 //!
-//! | the checkpoint is | leads to |
+//! | checkpoint state | next |
 //! | --- | --- |
-//! | wanted | writing, when a replacement begins: it says what the partitions say then |
-//! | writing | written, when it is durable; wanted, when it could not be written |
-//! | written | the cut, once the synced mark is lowered too |
+//! | wanted | writing, when a rewrite starts with the partitions' current offsets |
+//! | writing | written, once it is durable; wanted, if the write fails |
+//! | written | truncation, once the flushed offset is lowered too |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +27,6 @@ struct PendingCut {
     is_mark_lowered: bool,
 }
 
-/// All cuts that wait.
 #[derive(Debug, Default)]
 pub(super) struct PendingCuts {
     cuts: BTreeMap<SlotId, PendingCut>,
@@ -36,7 +34,7 @@ pub(super) struct PendingCuts {
 }
 
 impl PendingCuts {
-    /// Lets a log wait for its cut. One that waits already begins anew: it is to be cut further down, for another leader.
+    /// Queues a truncation. A log that is already queued starts over, since another leader may truncate it further.
     pub(super) fn want(&mut self, slot: SlotId, log: (Uuid, i32)) {
         let cut = PendingCut {
             log,
@@ -46,12 +44,10 @@ impl PendingCuts {
         self.cuts.insert(slot, cut);
     }
 
-    /// Forgets a log that is gone.
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.cuts.remove(&slot);
     }
 
-    /// Returns whether the recovery-point checkpoint should be replaced now.
     pub(super) fn wants_checkpoint(&self, now: Instant) -> bool {
         self.retry_at.is_none_or(|at| at <= now)
             && self
@@ -60,18 +56,16 @@ impl PendingCuts {
                 .any(|cut| cut.checkpoint == Checkpoint::Wanted)
     }
 
-    /// Notes that the checkpoint is being replaced by what the partitions say at this moment.
     pub(super) fn writing(&mut self) {
         self.retry_at = None;
         self.step(Checkpoint::Wanted, Checkpoint::Writing);
     }
 
-    /// Notes that the replacement is durable.
     pub(super) fn written(&mut self) {
         self.step(Checkpoint::Writing, Checkpoint::Written);
     }
 
-    /// Notes that the replacement failed harmlessly: the disk is full.
+    /// Schedules a retry after the write found the disk full.
     pub(super) fn failed(&mut self, now: Instant) {
         self.step(Checkpoint::Writing, Checkpoint::Wanted);
         if !self.cuts.is_empty() {
@@ -87,7 +81,6 @@ impl PendingCuts {
         }
     }
 
-    /// Notes that a log's synced mark is durably lowered.
     pub(super) fn mark_lowered(&mut self, log: (Uuid, i32)) {
         for cut in self.cuts.values_mut() {
             cut.is_mark_lowered |= cut.log == log;
@@ -107,15 +100,13 @@ impl PendingCuts {
         Some(slot)
     }
 
-    /// Returns when a full disk is tried again.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let wanted = |cut: &PendingCut| cut.checkpoint == Checkpoint::Wanted;
         self.retry_at.filter(|_| self.cuts.values().any(wanted))
     }
 }
 
-/// Logs that wait until a checkpoint durably says of them what they say: one that has begun anew for its start, one that ends before its
-/// high watermark for that.
+/// Logs that wait for their checkpoint entry to be durable: a new log start offset, or a lowered high watermark.
 #[derive(Debug, Default)]
 pub(super) struct AwaitedCheckpoint {
     /// An entry has changed since the last write, although no log waits for that.
@@ -126,40 +117,36 @@ pub(super) struct AwaitedCheckpoint {
 }
 
 impl AwaitedCheckpoint {
-    /// Lets a log wait; one that waits already has changed once more.
+    /// Makes a log wait for the next write, even if the write in progress includes it.
     pub(super) fn want(&mut self, slot: SlotId) {
         self.writing.remove(&slot);
         self.wanted.insert(slot);
     }
 
-    /// Forgets a log that is gone.
     pub(super) fn forget(&mut self, slot: SlotId) {
         self.wanted.remove(&slot);
         self.writing.remove(&slot);
     }
 
-    /// Returns whether the checkpoint should be replaced now.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         !self.wanted.is_empty() && self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// Iterates over the logs that wait for the next checkpoint.
     pub(super) fn wanted(&self) -> impl Iterator<Item = SlotId> {
         self.wanted.iter().copied()
     }
 
-    /// Notes that the checkpoint is being replaced by what the partitions say at this moment.
     pub(super) fn begin(&mut self) {
         (self.retry_at, self.is_outdated) = (None, false);
         self.writing.append(&mut self.wanted);
     }
 
-    /// Takes the logs of which the replacement speaks: it is durable.
+    /// Takes the logs that the completed write included.
     pub(super) fn finish(&mut self) -> BTreeSet<SlotId> {
         std::mem::take(&mut self.writing)
     }
 
-    /// Notes that the replacement failed harmlessly: the disk is full.
+    /// Schedules a retry after the write found the disk full.
     pub(super) fn failed(&mut self, now: Instant) {
         self.wanted.append(&mut self.writing);
         if !self.wanted.is_empty() {
@@ -167,7 +154,6 @@ impl AwaitedCheckpoint {
         }
     }
 
-    /// Returns when a full disk is tried again.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.retry_at.filter(|_| !self.wanted.is_empty())
     }
@@ -216,7 +202,7 @@ mod tests {
         assert_eq!(
             cuts.pop_due(|_| false),
             None,
-            "it is to be cut further down by now"
+            "a lower truncation is pending"
         );
         assert!(cuts.wants_checkpoint(Instant::ORIGIN));
     }

@@ -1,4 +1,4 @@
-//! Work that comes back at intervals: retention, checkpoints.
+//! Schedules periodic tasks: retention, checkpoints and producer expiry.
 
 use crate::{
     cluster::Cluster,
@@ -7,12 +7,11 @@ use crate::{
     time::Instant,
 };
 
-/// A kind of recurring work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Chore {
-    /// Delete what retention no longer covers (`log.retention.check.interval.ms`).
+    /// Delete expired segments (`log.retention.check.interval.ms`).
     Retention,
-    /// Write synced marks (`log.flush.offset.checkpoint.interval.ms`).
+    /// Write recovery points (`log.flush.offset.checkpoint.interval.ms`).
     RecoveryPoints,
     /// Write high watermarks (`replica.high.watermark.checkpoint.interval.ms`).
     HighWatermarks,
@@ -27,14 +26,12 @@ const CHORES: [Chore; 4] = [
     Chore::ProducerExpiry,
 ];
 
-/// When each chore is next due.
 #[derive(Debug)]
 pub(super) struct Housekeeping {
     due: [(Instant, u64); CHORES.len()],
 }
 
 impl Housekeeping {
-    /// Starts all intervals now.
     pub(super) fn new(now: Instant, cluster: &Cluster) -> Self {
         let settings = &cluster.settings;
         let every = |millis: i64| {
@@ -57,7 +54,7 @@ impl Housekeeping {
         }
     }
 
-    /// Takes a chore that is due; its next time counts from now, so that a long pause does not bring a burst.
+    /// Takes a due task. Its next interval starts now, so that a long pause causes no burst.
     pub(super) fn pop(&mut self, now: Instant) -> Option<Chore> {
         let at = self.due.iter().position(|(due, _)| *due <= now)?;
         let (due, millis) = &mut self.due[at];
@@ -65,7 +62,6 @@ impl Housekeeping {
         Some(CHORES[at])
     }
 
-    /// Returns when the next chore is due.
     pub(super) fn deadline(&self) -> Instant {
         self.due
             .iter()

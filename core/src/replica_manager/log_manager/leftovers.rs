@@ -1,9 +1,9 @@
-//! Folders in the log directory that belong to no partition of this broker, and the names that they block.
+//! Renames stray directories, which belong to no partition of this broker.
 //!
-//! Folders and checkpoints go by the topic's name. While this broker is away a topic may be deleted, and created anew under its name:
-//! then a folder is found that no committed partition owns, or that bears another topic's id. As in Kafka it is put aside as
-//! `<topic>-<partition>.<id>-stray`, for its owner to remove, and never served, extended or deleted. A new partition of that name waits
-//! until the old folder is durably out of the way and no checkpoint speaks of it any more ([`StaleNames`](super::StaleNames)).
+//! Directories and checkpoints are keyed by topic name. If a topic is deleted or recreated while this broker is down, its
+//! directory has no owner or the wrong topic id. As in Kafka, it is renamed to `<topic>-<partition>.<id>-stray` for the operator
+//! to remove, and is never served, extended or deleted. A new partition of that name waits until the rename is durable and no
+//! checkpoint lists the old one ([`StaleNames`](super::StaleNames)).
 //!
 //! A name alone proves nothing: `backup-2024` may be the operator's. A directory is renamed only if a checkpoint or its
 //! `partition.metadata` shows that it is a partition's, or if a partition of the cluster has its name.
@@ -31,25 +31,22 @@ use crate::{
 /// A larger `partition.metadata` is not valid.
 const METADATA_BYTES_MAX: u32 = 4096;
 
-/// A folder on its way out.
 #[derive(Clone, Debug)]
 struct Move {
     name: TopicPartition,
     from: FilePath,
     to: FilePath,
-    /// Nothing in it is worth keeping.
+    /// The directory holds no records.
     is_empty: bool,
 }
 
-/// All folders on their way out.
 #[derive(Debug, Default)]
 pub(super) struct Leftovers {
-    /// Being renamed.
     moving: BTreeMap<OpId, Move>,
     /// Renamed, but a power loss may still undo that.
     moved: Vec<Move>,
     syncing: Option<(OpId, Vec<Move>)>,
-    /// Not renamed for want of space.
+    /// Not renamed because the disk was full.
     waiting: Vec<Move>,
     retry_at: Option<Instant>,
     /// Directories that have the name of a partition, and are not known to be one.
@@ -67,17 +64,16 @@ impl Leftovers {
         self.moving.insert(storage.submit(owner, rename), folder);
     }
 
-    /// Returns whether a completion belongs here.
     pub(super) fn awaits(&self, id: OpId) -> bool {
         self.moving.contains_key(&id)
             || matches!(self.syncing, Some((sync, _)) if sync == id)
             || self.probe.as_ref().is_some_and(|(_, read)| read.awaits(id))
     }
 
-    /// Takes a completion; returns the names that are durably free now.
+    /// Handles a completion and returns the names that are now durably free.
     ///
     /// # Errors
-    /// The log directory must be given up.
+    /// The log directory has failed.
     fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
@@ -115,12 +111,11 @@ impl Leftovers {
         Ok(freed)
     }
 
-    /// Returns when a full disk is tried again.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.retry_at
     }
 
-    /// Tries again what found no space.
+    /// Retries the renames that found the disk full.
     pub(super) fn on_timeout(&mut self, storage: &mut StorageQueue, owner: Owner, now: Instant) {
         if self.retry_at.take_if(|at| *at <= now).is_some() {
             for folder in std::mem::take(&mut self.waiting) {
@@ -131,8 +126,8 @@ impl Leftovers {
 }
 
 impl LogManager {
-    /// Removes folders of deleted partitions, puts aside those that no committed partition owns, and clears what checkpoints say of
-    /// partitions that are gone: a later one of the same name must not inherit it.
+    /// Removes the directories of deleted partitions, renames unowned ones, and clears stale checkpoint entries so that a later
+    /// partition of the same name does not inherit them.
     pub(in crate::replica_manager) fn clear_leftovers(
         &mut self,
         env: &mut Env<'_>,
@@ -190,9 +185,9 @@ impl LogManager {
             *topic.name() == name.topic && topic.partition(name.partition).is_some()
         };
         let is_stray = match topic_id {
-            // A partition of a live topic under another name is a copy that somebody made.
+            // A live topic's id under another name means that an operator copied the directory.
             Some(id) => image.topic_by_id(id).is_none_or(has_name),
-            // A power loss before the first fsync takes the id of a replica that has since been moved away.
+            // A replica that has since been reassigned may have lost its id in a power loss before the first fsync.
             None => image.topic(name.topic.as_str()).is_some_and(has_name),
         };
         if is_stray {
@@ -209,7 +204,7 @@ impl LogManager {
             || self.stale_names.is_wanted(name)
     }
 
-    /// A log was to be opened in a folder that is another topic's: the partition begins anew once the name is free.
+    /// Handles a log whose directory belongs to another topic. The partition is recreated once the name is free.
     pub(in crate::replica_manager) fn on_foreign(
         &mut self,
         env: &mut Env<'_>,

@@ -49,7 +49,6 @@ pub(crate) const LOG_DIR: Owner = Owner(2);
 /// The topic whose only partition is the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// One log directory.
 #[derive(Debug)]
 pub(crate) struct LogManager {
     root: FilePath,
@@ -231,7 +230,6 @@ impl LogManager {
         self.write_synced_marks(env, partitions);
     }
 
-    /// Opens a log in the background.
     pub(super) fn open_later(&mut self, slot: SlotId) {
         self.opener.push(slot);
     }

@@ -6,7 +6,6 @@ use crate::{
     replication::{PartitionState, Partitions},
 };
 
-/// How far the shutdown has come.
 #[derive(Debug)]
 pub(super) enum Phase {
     Running,

@@ -1,9 +1,8 @@
-//! Names of earlier partitions that the disk may still know: deleted by this broker, or while it was away.
+//! Blocks the name of a deleted partition until no file refers to it.
 //!
-//! Checkpoints name partitions by topic and number. Would a topic be deleted and created anew under its old name, then after a
-//! crash the old log's synced mark would speak of the new log and call its missing records damage, and its high watermark would
-//! call records committed that are not. So a new partition waits until nothing on disk speaks of the old one: three checkpoints
-//! rewritten, the old folder durably renamed.
+//! Checkpoints are keyed by topic name and partition. After a crash, a recreated topic would inherit the old entries: the flushed
+//! offset would make recovery report corruption, and the high watermark would commit uncommitted records. A new partition
+//! therefore waits until three checkpoints are rewritten and the old directory is durably renamed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Trace {
-    /// On disk as far as anybody knows.
+    /// May still be on disk.
     There,
     /// A replacement without it is being written.
     Leaving,
@@ -34,7 +33,6 @@ struct Stale {
     successor: Option<(Uuid, i32)>,
 }
 
-/// All stale names.
 #[derive(Debug, Default)]
 pub(super) struct StaleNames {
     names: BTreeMap<TopicPartition, Stale>,
@@ -45,7 +43,6 @@ pub(super) struct StaleNames {
 }
 
 impl StaleNames {
-    /// Adds a partition that was deleted just now.
     pub(super) fn add(&mut self, name: TopicPartition) {
         let (there, successor) = (Trace::There, None);
         let stale = Stale {
@@ -64,7 +61,7 @@ impl StaleNames {
         self.names.insert(name, stale);
     }
 
-    /// Lets a new partition wait; returns false if nothing stands against it.
+    /// Makes a new partition wait for its name; returns false if the name is free.
     pub(super) fn hold(&mut self, name: &TopicPartition, successor: (Uuid, i32)) -> bool {
         let Some(stale) = self.names.get_mut(name) else {
             return false;
@@ -79,12 +76,11 @@ impl StaleNames {
         stale.is_some_and(|stale| stale.successor.is_some())
     }
 
-    /// Returns whether a checkpoint should be rewritten for the sake of a name.
+    /// Returns whether a checkpoint must be rewritten to free a name.
     pub(super) fn wants(&self, kind: CheckpointKind) -> bool {
         self.retry_at.is_none() && self.wanted.contains(&kind)
     }
 
-    /// Notes that a checkpoint is being rewritten from the partitions of this moment.
     pub(super) fn writing(&mut self, kind: CheckpointKind) {
         self.wanted.retain(|wanted| *wanted != kind);
         for stale in self.names.values_mut() {
@@ -92,7 +88,6 @@ impl StaleNames {
         }
     }
 
-    /// Notes that the rewritten checkpoint is durable.
     pub(super) fn written(&mut self, kind: CheckpointKind) {
         for (name, stale) in &mut self.names {
             stale.advance(kind, Trace::Leaving, Trace::Gone);
@@ -100,7 +95,7 @@ impl StaleNames {
         }
     }
 
-    /// Notes that a checkpoint could not be rewritten: the disk is full.
+    /// Schedules a retry after the write found the disk full.
     pub(super) fn failed(&mut self, kind: CheckpointKind, now: Instant) {
         for stale in self.names.values_mut() {
             stale.advance(kind, Trace::Leaving, Trace::There);
@@ -113,17 +108,15 @@ impl StaleNames {
         }
     }
 
-    /// Returns when a full disk is tried again.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         self.retry_at
     }
 
-    /// Lets a full disk be tried again once that is due.
     pub(super) fn on_timeout(&mut self, now: Instant) {
         self.retry_at = self.retry_at.filter(|at| *at > now);
     }
 
-    /// Notes that the old folder's name is durably free.
+    /// Records that the old directory is durably renamed.
     pub(super) fn unlinked(&mut self, name: &TopicPartition) {
         if let Some(stale) = self.names.get_mut(name) {
             stale.folder = Trace::Gone;

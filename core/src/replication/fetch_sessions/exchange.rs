@@ -1,27 +1,27 @@
-//! What a request says to its session, and what the session says to the answer.
+//! The inputs and outputs of the fetch session cache.
 
 use crate::ids::{ConnectionId, Offset};
 
-/// What a Fetch request says of sessions; `K` names a partition as the request does, `W` is what is wanted of it.
+/// The session fields of a Fetch request. `K` identifies a partition, and `W` holds its fetch parameters.
 #[derive(Clone, Debug)]
 pub struct SessionRequest<K, W> {
-    /// The connection that it came over.
+    /// The request's connection.
     pub reader: ConnectionId,
     /// The session, or 0.
     pub session_id: i32,
-    /// Its epoch.
+    /// The session epoch: 0 opens a session, -1 uses none.
     pub session_epoch: i32,
-    /// Whether a follower asks: its sessions are evicted last.
+    /// Whether the sender is a follower. Follower sessions are evicted last.
     pub is_follower: bool,
-    /// Whether topics are named by id, from version 13; a session keeps to one way.
+    /// Whether topics are identified by id (from version 13). This is fixed for a session.
     pub by_topic_id: bool,
-    /// What to read, in the order of the request.
+    /// The partitions to add or update, in request order.
     pub wanted: Vec<(K, W)>,
-    /// What to drop.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<K>,
 }
 
-/// Why a request cannot go on with its session.
+/// Why an incremental fetch is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
     /// FETCH_SESSION_ID_NOT_FOUND.
@@ -38,46 +38,46 @@ pub enum SessionError {
 /// How a request is served.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchContext<K, W> {
-    /// All that the request names, and nothing is remembered.
+    /// Reads all requested partitions, without a session.
     Sessionless(Vec<(K, W)>),
-    /// All that the request names; a session begins if there is a place for it.
+    /// Reads all requested partitions, and creates a session if the cache has room.
     Full {
-        /// The connection that it came over.
+        /// The request's connection.
         reader: ConnectionId,
-        /// What the request names.
+        /// The requested partitions.
         wanted: Vec<(K, W)>,
-        /// Whether a follower asks.
+        /// Whether the sender is a follower.
         is_follower: bool,
         /// Whether topics are named by id.
         by_topic_id: bool,
     },
-    /// What is due of a session.
+    /// Reads the session's partitions that may have changed.
     Incremental {
-        /// The session.
+        /// The id of the existing session.
         session_id: i32,
     },
 }
 
-/// What was read of one partition, as far as a session has to know it.
+/// The parts of a partition's read result that its session needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadPartition {
-    /// The high watermark of the answer, -1 with an error.
+    /// The high watermark in the response, -1 with an error.
     pub high_watermark: Offset,
-    /// The log start of the answer, -1 with an error.
+    /// The log start offset in the response, -1 with an error.
     pub log_start: Offset,
     /// Whether there are records.
     pub has_records: bool,
-    /// Whether there is more by now than was read: records that the answer has no room for, or news that came meanwhile.
+    /// Whether records did not fit in the response, or the partition has changed since the read.
     pub has_more: bool,
-    /// Whether there is anything that the reader must see in any case: an error, a diverging epoch, a preferred replica.
+    /// Whether the response must include the partition: it has an error, a diverging epoch or a preferred replica.
     pub is_telling: bool,
 }
 
-/// How an answer ends.
+/// The session's part of a Fetch response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionAnswer {
-    /// The session to name in the answer, or 0.
+    /// The session id for the response, or 0.
     pub session_id: i32,
-    /// Of each partition that was read, whether the answer contains it.
+    /// For each partition read, whether the response includes it.
     pub included: Vec<bool>,
 }

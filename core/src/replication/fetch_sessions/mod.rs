@@ -1,15 +1,15 @@
-//! Fetch sessions at the serving side (KIP-227): what each session reads, and which of it is worth looking at.
+//! The fetch session cache (KIP-227).
 //!
-//! A request of a session names only what changed, and an answer only what is new. Beyond Kafka, a partition is looked at
-//! only when there may be something: its request changed, the partition moved ([`FetchSessions::changed`]), or the last
-//! answer had records or an error, or less than there was. What is at rest costs nothing, however large the session is.
+//! Incremental requests and responses list only changed partitions. Unlike in Kafka, a partition is also read only when it is
+//! *due*: its fetch parameters changed, it changed itself ([`FetchSessions::changed`]), or its last response had records, had an
+//! error or was incomplete. Idle partitions cost nothing, however large the session is.
 //!
-//! | request | leads to |
+//! | request | result |
 //! | --- | --- |
-//! | epoch -1 | no session; one that is named ends |
-//! | epoch 0 | a new session, if there is a place or a less valuable one to evict; one that is named ends |
-//! | the session's epoch | the session goes on with the next epoch |
-//! | any other epoch, or no such session | an error; the client begins anew |
+//! | epoch -1 | no session; closes the named one |
+//! | epoch 0 | a new session, if a slot is free or can be evicted; closes the named one |
+//! | the session's epoch | the session continues with the next epoch |
+//! | any other epoch, or an unknown session | an error; the client sends a full fetch |
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map};
 
@@ -22,13 +22,12 @@ mod exchange;
 
 pub use exchange::{FetchContext, ReadPartition, SessionAnswer, SessionError, SessionRequest};
 
-/// The epoch that asks for a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// The epoch that asks for none.
 const FINAL_EPOCH: i32 = -1;
 /// `max.incremental.fetch.session.cache.slots`.
 const SLOTS_MAX: usize = 1_000;
-/// `min.incremental.fetch.session.eviction.ms`: a session younger or used since is not evicted for a larger one.
+/// `min.incremental.fetch.session.eviction.ms`: the idle time after which a session is evictable, and the age until which it is
+/// protected from larger sessions.
 const EVICTION_MS: u64 = 120_000;
 /// How many partitions all sessions may name together. Each takes a few hundred bytes, whether or not it exists.
 const PARTITIONS_MAX: usize = 200_000;
@@ -46,7 +45,7 @@ struct Entry<W> {
 #[derive(Debug)]
 struct Session<K, W> {
     reader: ConnectionId,
-    /// Nobody reads: it watches nothing, and all of it is due.
+    /// The connection has closed. The session watches no partitions, and all of them are due.
     is_resting: bool,
     epoch: i32,
     is_follower: bool,
@@ -54,23 +53,23 @@ struct Session<K, W> {
     created: Instant,
     last_used: Instant,
     entries: BTreeMap<K, Entry<W>>,
-    /// What is to be looked at, the longest waiting first. May name what is gone or no longer due.
+    /// The partitions to read, oldest first. May include removed ones, and ones that are no longer due.
     due: VecDeque<K>,
-    /// The size under which it stands in the evictable sets.
+    /// The size in this session's key in the evictable sets.
     listed_size: usize,
 }
 
 /// Follower or not, size, id: the least is evicted first.
 type Value = (bool, usize, i32);
 
-/// All sessions.
+/// The broker's fetch sessions, indexed by partition and by eviction order.
 #[derive(Debug)]
 pub struct FetchSessions<K, W> {
     sessions: BTreeMap<i32, Session<K, W>>,
     last_used: BTreeSet<(Instant, i32)>,
-    /// Sessions that a follower's new one may take the place of.
+    /// Sessions that a new follower session may evict.
     for_followers: BTreeSet<Value>,
-    /// Sessions that anybody's may.
+    /// Sessions that any new session may evict.
     for_all: BTreeSet<Value>,
     watchers: BTreeMap<K, BTreeSet<i32>>,
     /// Which sessions each connection used last.
@@ -88,7 +87,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> Default for FetchSessions<K, W> {
 }
 
 impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
-    /// Makes a cache with this many places.
+    /// Creates a cache for at most `slots_max` sessions.
     #[must_use]
     pub const fn new(slots_max: usize) -> Self {
         Self {
@@ -104,7 +103,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
-    /// Lets all sessions name this many partitions together.
+    /// Limits the total number of partitions in all sessions.
     #[must_use]
     pub fn with_partitions_max(mut self, partitions_max: usize) -> Self {
         self.partitions_max = partitions_max;
@@ -123,10 +122,10 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         self.sessions.is_empty()
     }
 
-    /// Begins to serve a request.
+    /// Applies a request to its session.
     ///
     /// # Errors
-    /// Says why the client has to begin anew.
+    /// The session cannot continue, and the client must send a full fetch.
     pub fn begin(
         &mut self,
         now: Instant,
@@ -180,7 +179,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
             return Ok(FetchContext::Sessionless(Vec::new()));
         }
         if self.partitions > self.partitions_max {
-            // The client begins anew, and finds out whether there is a place for what it reads by now.
+            // The client's next full fetch gets a session only if its partitions fit.
             self.remove(id);
             return Err(SessionError::NotFound);
         }
@@ -188,7 +187,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         Ok(FetchContext::Incremental { session_id: id })
     }
 
-    /// Returns what is to be read for a request now, in order: for a session that waits, whenever it is looked at again.
+    /// Returns the partitions to read, in order. A delayed fetch calls this on every wake-up.
     #[must_use]
     pub fn due(&self, context: &FetchContext<K, W>) -> Vec<(K, W)> {
         match context {
@@ -211,8 +210,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         Some(&self.sessions.get(&session_id)?.entries.get(key)?.wanted)
     }
 
-    /// Notes that a partition has something new: records, a high watermark, a log start, a leader epoch. The requests of
-    /// its [`FetchSessions::watchers`] are to be looked at.
+    /// Records a change of a partition's records, high watermark, log start or leader epoch. The caller must recheck the delayed
+    /// fetches of its [`FetchSessions::watchers`].
     pub fn changed(&mut self, key: &K) {
         for id in self.watchers.get(key).into_iter().flatten() {
             if let Some(session) = self.sessions.get_mut(id) {
@@ -221,7 +220,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
-    /// Notes that a partition has something new for followers: records that are not committed yet.
+    /// Records that a partition has new uncommitted records, which only followers may read.
     pub fn grew(&mut self, key: &K) {
         for id in self.watchers.get(key).into_iter().flatten() {
             if let Some(session) = self.sessions.get_mut(id)
@@ -237,8 +236,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         self.watchers.get(key).into_iter().flatten().copied()
     }
 
-    /// Ends the serving of a request: remembers what was answered, and says what the answer contains. `read` names what was
-    /// read, a part of what was due; `draw` gives random numbers.
+    /// Updates the session and returns which partitions the response includes. `read` is a subset of the due partitions; `draw`
+    /// supplies random numbers.
     pub fn finish(
         &mut self,
         now: Instant,
@@ -259,7 +258,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
                 by_topic_id,
             } => {
                 let value = (is_follower, wanted.len());
-                let Some(id) = self.place(now, value, draw) else {
+                let Some(id) = self.allocate(now, value, draw) else {
                     return all(0);
                 };
                 self.readers.insert((reader, id));
@@ -297,8 +296,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
-    /// Finds a place for a session of this value, and an id.
-    fn place(
+    /// Makes room for a session, by eviction if necessary, and draws its id.
+    fn allocate(
         &mut self,
         now: Instant,
         (is_follower, size): (bool, usize),
@@ -331,7 +330,6 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         (value >= least).then_some(least.2)
     }
 
-    /// Notes that a session is used.
     fn touch(&mut self, now: Instant, id: i32) {
         let session = self.sessions.get_mut(&id).expect("the session is in use");
         self.last_used.remove(&(session.last_used, id));
@@ -351,8 +349,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
         }
     }
 
-    /// Lets the sessions of a connection that is gone rest. They may go on over another one (as in Kafka), but most readers begin
-    /// anew, and what nobody reads is not to be looked at whenever its partitions move.
+    /// Suspends the sessions of a closed connection, so that partition changes cost them nothing. As in Kafka, they may continue
+    /// on another connection, but most clients open a new session.
     pub fn on_closed(&mut self, reader: ConnectionId) {
         let used = self.readers.range((reader, i32::MIN)..=(reader, i32::MAX));
         let used: Vec<i32> = used.map(|(_, id)| *id).collect();
@@ -384,7 +382,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> FetchSessions<K, W> {
     }
 }
 
-/// Of a partition that is named more than once the last mention counts (as in Kafka).
+/// Removes duplicate partitions. As in Kafka, the last entry wins.
 fn merged<K: Ord + Clone, W>(wanted: Vec<(K, W)>) -> Vec<(K, W)> {
     if wanted.len() <= 1 {
         return wanted;
@@ -420,7 +418,7 @@ const fn next_epoch(epoch: i32) -> i32 {
 }
 
 impl<K: Ord + Clone, W: Clone + PartialEq> Session<K, W> {
-    /// Adds a partition, or changes what is wanted of it; either way it is to be looked at. Returns whether it is new.
+    /// Adds or updates a partition and makes it due. Returns whether it is new.
     fn want(&mut self, key: K, wanted: W) -> bool {
         let before = self.entries.len();
         let entry = self.entries.entry(key.clone()).or_insert_with(|| Entry {
@@ -430,7 +428,7 @@ impl<K: Ord + Clone, W: Clone + PartialEq> Session<K, W> {
             is_due: false,
         });
         if self.is_follower && entry.wanted != wanted {
-            // A follower that had to cut its log used nothing else of the answer that said so: it is told anew.
+            // A follower ignores the offsets in a response that makes it truncate, so they must be sent again.
             (entry.high_watermark, entry.log_start) = (-1, -1);
         }
         entry.wanted = wanted;
@@ -447,8 +445,8 @@ impl<K: Ord + Clone, W: Clone + PartialEq> Session<K, W> {
         }
     }
 
-    /// Takes in what was read and returns what of it the answer contains. What had something goes to the end of the line, and what has
-    /// more keeps its place.
+    /// Records the read results and returns which of them the response includes. Partitions that returned data move to the back of
+    /// the queue; those with more to read keep their position.
     fn settle(&mut self, read: &[(K, ReadPartition)]) -> Vec<bool> {
         let mut again = Vec::new();
         let mut included = Vec::with_capacity(read.len());

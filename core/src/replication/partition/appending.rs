@@ -1,6 +1,6 @@
-//! Appends of clients: when they are taken, and what may become of them.
+//! Validates and appends produced batches on the leader.
 
-use super::{Partition, PartitionState};
+use super::{Partition, PartitionState, Role};
 use crate::{
     batch::{Batch, TimestampType},
     ids::Offset,
@@ -8,7 +8,7 @@ use crate::{
     replication::{Accepted, AckToken, Acks, Effects},
 };
 
-/// Why an append is refused.
+/// Why an append is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendRefusal {
     /// This broker does not lead the partition.
@@ -17,7 +17,7 @@ pub enum AppendRefusal {
     NotEnoughReplicas,
     /// The log is offline.
     Offline,
-    /// The log itself refuses.
+    /// The log rejected the batch.
     Log(AppendError),
 }
 
@@ -30,34 +30,34 @@ pub enum AppendFailure {
     NoSpace,
     /// The log went offline; whether the bytes are there is unknown.
     Offline,
-    /// This broker no longer leads; whether the bytes stay is for the next leader to say.
+    /// This broker no longer leads. The next leader may or may not have the batch.
     NotLeader,
     /// The topic was deleted.
     Deleted,
 }
 
-/// What the answer to an accepted append says.
+/// The Produce response fields of a successful append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
     /// Offset of the batch's first record.
     pub base_offset: Offset,
     /// The time the broker stamped, -1 with CreateTime.
     pub log_append_time: i64,
-    /// The log start at the time of the answer.
+    /// The log start offset at the time of the response.
     pub log_start: Offset,
 }
 
 impl Partition {
-    /// Checks whether a client's append may be taken now.
+    /// Checks whether the partition accepts an append now.
     ///
     /// # Errors
-    /// Says why not.
+    /// The log is offline, this broker does not lead, or the ISR is too small for `acks`.
     pub fn check_writable(&self, acks: Acks) -> Result<(), AppendRefusal> {
         if matches!(self.state, PartitionState::Offline(_)) {
             return Err(AppendRefusal::Offline);
         }
-        // A clean stop vouches for the end that the log had when it was asked to close.
-        let leadership = self.leadership().filter(|_| !self.is_sealed);
+        // A clean shutdown guarantees that the log ends where it did when closing began.
+        let leadership = self.leadership().filter(|_| !self.is_sealed());
         let leadership = leadership.ok_or(AppendRefusal::NotLeader)?;
         if acks == Acks::All && !leadership.has_min_isr(self.settings.min_insync_replicas) {
             return Err(AppendRefusal::NotEnoughReplicas);
@@ -75,11 +75,11 @@ impl Partition {
         self.log.expire_producers(cutoff_ms);
     }
 
-    /// Appends a checked batch and parks its acknowledgement. An idempotent producer's retry is not appended: it is
-    /// acknowledged with the original's offset, once the original satisfies `acks`.
+    /// Appends a checked batch and parks its acknowledgement. An idempotent producer's retry is not appended: it is acknowledged
+    /// with the original's offset, once the original satisfies `acks`.
     ///
     /// # Errors
-    /// Says why nothing was appended.
+    /// The partition is not writable, or the log rejected the batch.
     pub fn append(
         &mut self,
         log: &mut LogContext<'_>,
@@ -96,7 +96,9 @@ impl Partition {
         } else {
             acks
         };
-        let epoch = self.leader_epoch().ok_or(AppendRefusal::NotLeader)?;
+        let Role::Leading(leadership, parked) = &mut self.role else {
+            return Err(AppendRefusal::NotLeader);
+        };
         let header = batch.header();
         let sequenced = self.log.producers().check(header, log.planted);
         let sequenced = sequenced.map_err(|_| AppendRefusal::Log(AppendError::Malformed))?;
@@ -107,7 +109,7 @@ impl Partition {
                 // Kafka returns this under CreateTime too.
                 log_append_time: original.timestamp,
             };
-            self.parked.park(acks, accepted, token);
+            parked.park(acks, accepted, token);
             self.settle(log, effects);
             return Ok(());
         }
@@ -119,14 +121,14 @@ impl Partition {
         let batch = AppendBatch { head, body };
         let appended = self
             .log
-            .append(log, batch, epoch)
+            .append(log, batch, leadership.epoch())
             .map_err(AppendRefusal::Log)?;
         let accepted = Accepted {
             base_offset: appended.base_offset,
             last_offset: appended.last_offset,
             log_append_time,
         };
-        self.parked.park(acks, accepted, token);
+        parked.park(acks, accepted, token);
         self.settle(log, effects);
         Ok(())
     }

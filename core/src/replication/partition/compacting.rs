@@ -19,7 +19,7 @@ impl Partition {
     ) {
         if self.state == PartitionState::Closed {
             effects.duties.push(PartitionDuty::Open);
-        } else if !self.is_sealed {
+        } else if !self.is_sealed() {
             self.note_replication();
             self.log
                 .compact(log, config, self.high_watermark, budget, secret);

@@ -1,41 +1,37 @@
-//! What a partition needs done.
+//! The actions that a partition requests from the replica manager.
 
 use crate::{
     ids::{NodeId, Offset},
     replication::IsrProposal,
 };
 
-/// What a partition needs done that it cannot do itself.
+/// Work that a partition cannot do itself. A checkpoint action supersedes an unfinished one of the same kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PartitionDuty {
-    /// The log has to be opened: a follower fetches from its end.
+    /// Open the log, although no request needs it.
     Open,
-    /// This replica follows from now on: [`Partition::readiness`](super::Partition::readiness) says what to ask the leader.
+    /// Start fetching. [`Partition::readiness`](super::Partition::readiness) returns the next request.
     Follow {
-        /// The leader.
+        /// The broker to fetch from.
         leader: NodeId,
     },
-    /// This replica no longer follows.
+    /// Stop fetching for this replica.
     Unfollow,
-    /// What [`Partition::readiness`](super::Partition::readiness) says has changed.
+    /// Wake the fetcher: [`Partition::readiness`](super::Partition::readiness) has changed.
     Ask,
-    /// The controller is to be asked to change the ISR; its answer goes to [`Partition::on_isr_answer`](super::Partition::on_isr_answer).
+    /// Send AlterPartition, and pass the response to [`Partition::on_isr_answer`](super::Partition::on_isr_answer).
     ProposeIsr(IsrProposal),
-    /// The recovery-point checkpoint and the synced mark must durably say no more than this offset, as
-    /// [`Partition::recovery_point`](super::Partition::recovery_point) and
-    /// [`Partition::synced_mark`](super::Partition::synced_mark) do from now on; then
-    /// [`Partition::cut`](super::Partition::cut) is to be called. A later one takes the place of one that is not done yet.
+    /// Durably checkpoint [`Partition::recovery_point`](super::Partition::recovery_point) and
+    /// [`Partition::synced_mark`](super::Partition::synced_mark), which are now at most this offset. Then call
+    /// [`Partition::cut`](super::Partition::cut).
     LowerRecoveryPoint(Offset),
-    /// The log has begun anew: the log-start checkpoint must durably say what
-    /// [`Partition::log_start_mark`](super::Partition::log_start_mark) says; then
-    /// [`Partition::start_is_durable`](super::Partition::start_is_durable) is to be called. A later one takes the place of one
-    /// that is not done yet.
+    /// The log has a new start. Durably checkpoint [`Partition::log_start_mark`](super::Partition::log_start_mark), then call
+    /// [`Partition::start_is_durable`](super::Partition::start_is_durable).
     KeepLogStart,
-    /// The log ends before what the checkpoint of high watermarks may say: that must durably say no more than
-    /// [`Partition::high_watermark_mark`](super::Partition::high_watermark_mark) does; then
-    /// [`Partition::high_watermark_is_durable`](super::Partition::high_watermark_is_durable) is to be called. A later one takes the
-    /// place of one that is not done yet.
+    /// The checkpointed high watermark may exceed the log end. Durably lower it to
+    /// [`Partition::high_watermark_mark`](super::Partition::high_watermark_mark), then call
+    /// [`Partition::high_watermark_is_durable`](super::Partition::high_watermark_is_durable).
     KeepHighWatermark,
-    /// Followers may read more than before: their long polls are to be looked at.
+    /// Wake the followers' delayed fetches: the log has grown.
     Serve,
 }

@@ -1,4 +1,4 @@
-//! `flush.messages` and `flush.ms` under the flush policy `replicated`.
+//! Tracks a replica's unflushed records: `flush.messages` and `flush.ms` under `replicated`, and switches to `durable`.
 
 use crate::{
     event::Event,
@@ -8,18 +8,21 @@ use crate::{
     time::Instant,
 };
 
-/// Decides when a log is fsynced although its policy does not fsync every write.
 #[derive(Debug, Default)]
-pub(super) struct FlushInterval {
+pub(super) struct FlushState {
     /// When the oldest record was written that no fsync covers, finished or in flight.
     oldest: Option<Instant>,
     /// `flush.ms` has elapsed, and the log waits for the next group commit.
     is_elapsed: bool,
     /// The end of the records that the fsync in flight covers.
     in_flight: Option<Offset>,
+    /// The log end offset at the last switch to `durable`.
+    unflushed_end: Offset,
+    /// Set only by the planted bug B104.
+    skips_fsync: bool,
 }
 
-impl FlushInterval {
+impl FlushState {
     /// Returns whether `flush.messages` records are unflushed. As in Kafka, acknowledgements then wait for the fsync.
     pub(super) fn is_full(log: &Log, settings: &TopicSettings) -> bool {
         log.written_end() - log.flushed_end() >= settings.flush_messages
@@ -53,10 +56,24 @@ impl FlushInterval {
 
     /// Notes that a group commit has taken the log's records up to `end`, or found nothing to fsync.
     pub(super) fn on_submitted(&mut self, end: Option<Offset>) {
-        *self = Self {
-            in_flight: end,
-            ..Self::default()
-        };
+        (self.in_flight, self.oldest, self.is_elapsed) = (end, None, false);
+    }
+
+    pub(super) fn on_switch_to_durable(&mut self, log: &Log) {
+        self.unflushed_end = log.end();
+    }
+
+    /// Returns whether all records from before the last switch to `durable` are fsynced.
+    pub(super) fn is_switch_complete(&self, log: &Log) -> bool {
+        log.flushed_end() >= self.unflushed_end.min(log.end())
+    }
+
+    pub(super) const fn skip_fsync(&mut self) {
+        self.skips_fsync = true;
+    }
+
+    pub(super) const fn skips_fsync(&self) -> bool {
+        self.skips_fsync
     }
 
     pub(super) const fn on_flushed(&mut self) {

@@ -1,4 +1,4 @@
-//! A partition that follows: it asks, cuts what its leader does not have, and appends exactly what it is sent.
+//! The follower role: handles Fetch responses, truncates diverged records and appends the leader's batches unchanged.
 
 use super::{Partition, PartitionDuty, PartitionState, Role};
 use crate::{
@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl Partition {
-    /// Begins to follow the assigned leader.
     pub(super) fn follow(&mut self, log: &LogContext<'_>, leader: NodeId, effects: &mut Effects) {
+        debug_assert!(matches!(self.role, Role::Idle) && leader != self.assignment.local);
         let mut following = Following::new(leader, self.assignment.epoch);
         if log.planted.has(Planted::B13) && self.high_watermark < self.log.end() {
             let cut = Cut::at_boundary(self.high_watermark);
@@ -36,7 +36,7 @@ impl Partition {
         self.role = Role::Following(following);
     }
 
-    /// Returns what this replica would ask its leader now.
+    /// Returns the request that this follower is ready to send.
     #[must_use]
     pub fn readiness(&self, now: Instant, planted: PlantedSet) -> Readiness {
         let Role::Following(following) = &self.role else {
@@ -45,14 +45,14 @@ impl Partition {
         if self.state != PartitionState::Open {
             return Readiness::Later;
         }
-        if self.unsettled_start.is_some() || self.awaits_watermark {
+        if self.checkpoints.awaits_start() || self.checkpoints.awaits_high_watermark() {
             return Readiness::Soon;
         }
         following.readiness(&self.log, self.counted(planted), self.high_watermark, now)
     }
 
-    /// Takes the answer to a fetch that was sent from this position. An answer to any other position than the present one is
-    /// dropped: it is of an earlier epoch or incarnation, or came twice.
+    /// Handles the response to a fetch from `sent`. If the position has changed since, the response is a duplicate or from an
+    /// earlier epoch or incarnation, and is dropped.
     pub fn on_fetched(
         &mut self,
         log: &mut LogContext<'_>,
@@ -63,19 +63,22 @@ impl Partition {
         let Role::Following(following) = &self.role else {
             return;
         };
-        if self.is_sealed || self.awaits_watermark || !following.is_current(&self.log, sent) {
+        if self.is_sealed()
+            || self.checkpoints.awaits_high_watermark()
+            || !following.is_current(&self.log, sent)
+        {
             return;
         }
         match answer.error {
             ErrorCode::None => {
                 self.trust_leader(log.planted);
-                // Before any other field of the answer: the rest is about a log that this one is not a prefix of.
+                // Check divergence first: the other fields are valid only if this log is a prefix of the leader's.
                 if let Some(diverging) = answer.diverging {
                     self.on_diverging(log, diverging, answer.log_start, effects);
                 } else if self.ends_unverified_at(answer.log_start) {
                     self.begin_cut(log, Cut::restart_at(answer.log_start), effects);
                 } else {
-                    (self.matched_epoch, self.rejected_cut) = (self.assignment.epoch, None);
+                    self.guard.on_log_matched(self.assignment.epoch);
                     self.take_records(log, answer, effects);
                 }
             }
@@ -83,13 +86,13 @@ impl Partition {
             ErrorCode::UnknownLeaderEpoch
             | ErrorCode::UnknownTopicId
             | ErrorCode::NotLeaderOrFollower => self.await_leader(log),
-            // The leader is ahead in metadata, moves, or has trouble: ask again after a while.
+            // The leader has newer metadata, is changing or has failed. Retry after a backoff.
             _ => self.pause_following(log),
         }
         self.settle(log, effects);
     }
 
-    /// Takes the answer to a question about the leader's offsets.
+    /// Handles the leader's ListOffsets response.
     pub fn on_leader_offset(
         &mut self,
         log: &mut LogContext<'_>,
@@ -119,7 +122,7 @@ impl Partition {
                 self.begin_cut(log, Cut::restart_at(leader_start), effects);
             }
             (LeaderOffset::Start, Ok(_)) => {
-                // The leader has our end by now.
+                // The fetch offset is within the leader's log again.
                 self.set_stage(Stage::Fetching);
                 self.pause_following(log);
             }
@@ -127,8 +130,8 @@ impl Partition {
         self.settle(log, effects);
     }
 
-    /// As in Kafka before each fetch was checked, one answer settles for the epoch whether the logs are the same (KIP-101): the bugs
-    /// B15 and B17 are wrong answers, which later ones would put right.
+    /// Under B15 and B17, divergence is checked only once per epoch, as in older Kafka (KIP-101). Later checks would otherwise
+    /// correct their wrong responses.
     const fn trust_leader(&mut self, planted: PlantedSet) {
         if let Role::Following(following) = &mut self.role {
             following.is_trusted = planted.has(Planted::B15) || planted.has(Planted::B17);
@@ -141,23 +144,17 @@ impl Partition {
         }
     }
 
-    /// Asks nothing for `replica.fetch.backoff.ms`.
+    /// Backs off for `replica.fetch.backoff.ms`.
     pub(super) fn pause_following(&mut self, log: &LogContext<'_>) {
         if let Role::Following(following) = &mut self.role {
             following.pause(log.now.instant, self.config.replica_fetch_backoff_ms);
-            following.tell_again();
         }
     }
 
     /// Backs off exponentially: a new leader usually learns of its election within milliseconds of its followers.
     fn await_leader(&mut self, log: &LogContext<'_>) {
         if let Role::Following(following) = &mut self.role {
-            let pause = following
-                .early_pause_ms
-                .min(self.config.replica_fetch_backoff_ms);
-            following.early_pause_ms = pause.saturating_mul(2);
-            following.pause(log.now.instant, pause);
-            following.tell_again();
+            following.back_off(log.now.instant, self.config.replica_fetch_backoff_ms);
         }
     }
 
@@ -195,7 +192,7 @@ impl Partition {
             high_watermark: self.high_watermark,
         });
         if !fully && to >= self.log.end() {
-            // No record goes, but entries of epochs that stayed empty do: otherwise both sides would ask for ever.
+            // No records are removed, but empty epochs are. Otherwise every fetch would diverge again.
             let before = self.log.latest_epoch();
             self.log.truncate_to(log, to);
             if self.log.latest_epoch() == before {
@@ -208,7 +205,8 @@ impl Partition {
         effects.duties.push(PartitionDuty::LowerRecoveryPoint(kept));
     }
 
-    /// Leaves a cut that has not begun to the next start: until then the log ends where it does, and its marks say so.
+    /// Cancels a truncation that has not started, so that the final checkpoints match the log end. It is repeated after the
+    /// restart.
     pub(super) fn forget_cut(&mut self) {
         if let Role::Following(following) = &mut self.role
             && matches!(following.stage, Stage::CopyingTail | Stage::Lowering(_))
@@ -218,7 +216,7 @@ impl Partition {
         }
     }
 
-    /// Cuts the log where the leader's answer said: the recovery-point checkpoint durably says no more than that by now.
+    /// Performs the pending truncation. The recovery-point checkpoint must already be durably lowered.
     pub fn cut(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         let Role::Following(following) = &mut self.role else {
             return;
@@ -235,41 +233,38 @@ impl Partition {
         following.stage = Stage::Truncating;
         following.leader_high_watermark = None;
         let restart = std::mem::take(&mut following.restart);
-        let mark = self.log_start_mark();
+        let old_start = self.log_start_mark();
         if !restart.is_empty() {
             self.begin_anew_with(log, cut.to, restart);
         } else if cut.empties(&self.log) {
             self.log.truncate_fully_and_start_at(log, cut.to);
-            self.start_floor = 0;
+            self.checkpoints.on_truncation(cut.to, true);
         } else {
             self.log.truncate_to(log, cut.to);
-            if cut.to < self.start_floor {
-                self.start_floor = 0;
-            }
+            self.checkpoints.on_truncation(cut.to, false);
         }
-        // A fetch from the new start promises that the log ends there, whatever a crash takes.
-        if self.log_start_mark() != mark {
-            self.unsettled_start = Some(self.high_watermark_mark());
-            self.flushed_max = self.flushed_max.min(mark);
+        // A fetch from the new start acknowledges that offset, so the start must survive a crash first.
+        if self.log_start_mark() != old_start {
+            self.checkpoints
+                .on_start_moved(old_start, self.high_watermark_mark());
             effects.duties.push(PartitionDuty::KeepLogStart);
         }
         self.settle(log, effects);
     }
 
-    /// Takes note that the log-start checkpoint durably says where the log begins.
+    /// Resumes the replica once its log start offset is durably checkpointed.
     pub fn start_is_durable(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        self.unsettled_start = None;
-        self.flushed_max = Offset::MAX;
+        self.checkpoints.on_start_written();
         self.lower_watermark(effects);
         self.take_role(log, effects);
         self.settle(log, effects);
     }
 
-    /// Lets an empty log begin at an offset before its start, with batches of which the first holds the start.
+    /// Restarts an empty log below its start offset, with batches of which the first contains that offset.
     fn begin_anew_with(&mut self, log: &mut LogContext<'_>, at: Offset, batches: Vec<AppendBatch>) {
-        // Everything below the old start is deleted, and its end was claimed as held: nothing may take that back.
+        // Records below the old start stay deleted, and the acknowledged end offset must not go back.
         let old_start = self.log.start();
-        self.start_floor = self.start_floor.max(old_start);
+        self.checkpoints.raise_start_floor(old_start);
         self.log.truncate_fully_and_start_at(log, at);
         let mut is_taken = false;
         for batch in batches {
@@ -278,13 +273,13 @@ impl Partition {
             }
             is_taken = true;
         }
-        // While old files are on their way out nothing can be appended: the leader is asked anew, from where it was.
+        // Appends fail while old segments are being deleted. Fetch again from the old start.
         if !is_taken {
             self.log.truncate_fully_and_start_at(log, old_start);
         }
     }
 
-    /// The log is cut; it may be that of an earlier leader, and the present role waits for it.
+    /// Completes a truncation, which may date from an earlier leader and have delayed the current role.
     pub(super) fn on_truncated(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if !log.planted.has(Planted::B03) {
             // Log start, high watermark and log end move together.
@@ -329,8 +324,8 @@ impl Partition {
                 return self.pause_following(log);
             }
             if let Some(base) = payload.restart_at {
-                // The leader's log begins within this batch, and ours with the whole of it. It cannot be asked for again: its
-                // base lies before the leader's log start.
+                // The leader's log starts inside this batch, and this log restarts with the whole batch. Keep it: a fetch from its
+                // base offset would be out of range.
                 if let Role::Following(following) = &mut self.role {
                     following.restart = payload.batches;
                 }
@@ -339,7 +334,7 @@ impl Partition {
             for batch in payload.batches {
                 match self.log.append_as_is(log, batch) {
                     Ok(_) => {}
-                    // Files of a truncation are still on their way out: the same records come again.
+                    // A truncation is still deleting segments. The same records are fetched again.
                     Err(AppendError::NotOpen) => {
                         self.pause_following(log);
                         break;
@@ -355,7 +350,7 @@ impl Partition {
         if let Role::Following(following) = &mut self.role {
             following.leader_high_watermark = Some(answer.high_watermark);
         }
-        self.follow_log_start(answer.log_start, effects);
+        self.follow_log_start(answer, effects);
     }
 
     fn refuse_payload(&mut self, log: &LogContext<'_>, fault: PayloadFault, effects: &mut Effects) {
@@ -369,27 +364,20 @@ impl Partition {
         self.pause_following(log);
     }
 
-    /// Moves the log start after the leader's, as DeleteRecords wants it on every replica. Nothing goes that is not known to
-    /// be committed.
-    fn follow_log_start(&mut self, leader_start: Offset, effects: &mut Effects) {
-        let known = match &self.role {
-            Role::Following(following) => following.leader_high_watermark,
-            Role::Idle | Role::Leading(_) => None,
-        };
-        let written = self.log.written_end();
-        let committed = known.map_or(self.high_watermark, |leader| {
-            self.high_watermark.max(leader.min(written))
-        });
-        let start = leader_start.min(committed);
+    /// Advances the log start to the leader's, as DeleteRecords requires, but deletes only committed records.
+    fn follow_log_start(&mut self, leader: &FetchedPartition, effects: &mut Effects) {
+        let committed = leader.high_watermark.min(self.log.written_end());
+        let start = leader.log_start.min(committed.max(self.high_watermark));
         if start > self.log.start() {
-            self.start_reason = Some(StartReason::LeaderLogStart);
+            self.checkpoints
+                .set_start_reason(StartReason::LeaderLogStart);
             effects.retention = Some(start.max(effects.retention.unwrap_or(start)));
         }
     }
 
-    /// Moves the high watermark after the leader's, never past where this copy counts: it may lead next, chosen by an unclean election.
-    /// Says when there is something new to ask.
-    pub(super) fn keep_up(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
+    /// Advances the high watermark to the leader's, and wakes the fetcher if needed. It never passes the locally stored records,
+    /// since an unclean election may make this replica the leader.
+    pub(super) fn advance_follower(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
         let counted = self.counted(log.planted);
         let Role::Following(following) = &self.role else {
             return;

@@ -1,9 +1,15 @@
-//! What holds for a replica after every step. The simulator reports a failed assertion under the name that begins its message.
+//! Checks a replica's invariants after every step. The simulator reports a failure under the name that begins its message.
 
-use super::{Partition, PartitionState};
+use super::{Partition, PartitionState, Role};
 
 pub(super) fn check(partition: &Partition) {
     let (log, name) = (&partition.log, &partition.name);
+    let assigned = partition.assignment.epoch;
+    match &partition.role {
+        Role::Idle => {}
+        Role::Leading(leadership, _) => debug_assert_eq!(leadership.epoch(), assigned),
+        Role::Following(following) => debug_assert_eq!(following.epoch, assigned),
+    }
     if !cfg!(debug_assertions) || partition.state != PartitionState::Open || !log.is_open() {
         return;
     }

@@ -1,4 +1,4 @@
-//! A partition that leads: what followers' fetches prove, what the ISR is to be, what may be answered.
+//! The leader role: tracks follower fetches, proposes ISR changes, advances the high watermark and acknowledges appends.
 
 use super::{Acknowledged, Partition, PartitionDuty, PartitionState, Role};
 use crate::{
@@ -9,16 +9,16 @@ use crate::{
     protocol::ErrorCode,
     replication::{
         Effects, FetchRefusal, FollowerFetch, FollowerProgress, IsrMember, IsrProposal,
-        KnownBrokers, Leadership, ProposalId, SettledProposal, isr::REFUSAL_PAUSE_MS,
+        KnownBrokers, Leadership, ParkedAcks, ProposalId, SettledProposal, isr::REFUSAL_PAUSE_MS,
         leadership::LeaderView,
     },
     time::Instant,
 };
 
 impl Partition {
-    /// Begins the assigned leadership.
     pub(super) fn lead(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        // Noted now, and not with the first record: a follower may ask for an epoch that stayed empty.
+        debug_assert!(matches!(self.role, Role::Idle) && !self.is_writing());
+        // Record the epoch before its first append: a follower may look up an epoch that stayed empty.
         if !log.planted.has(Planted::B18) {
             self.log.assign_epoch(log, self.assignment.epoch);
         }
@@ -30,10 +30,10 @@ impl Partition {
             epoch: leadership.epoch(),
             start: leadership.epoch_start(),
         });
-        // Followers read what is not settled yet; without any there is no such reader.
+        // Only followers read uncommitted records, so the tail cache is off without them.
         self.log
             .keep_unsettled(leadership.followers().next().is_some());
-        self.role = Role::Leading(Box::new(leadership));
+        self.role = Role::Leading(Box::new(leadership), ParkedAcks::default());
     }
 
     fn view(&self, now: Instant, planted: PlantedSet) -> LeaderView {
@@ -45,10 +45,10 @@ impl Partition {
         }
     }
 
-    /// Takes what a follower's fetch says, after [`Partition::check_fetch`] granted it as a read.
+    /// Records a follower's progress, after [`Partition::check_fetch`] allowed its read.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER for a fetch of an incarnation before the registered one: its log may have lost what it says.
+    /// NOT_LEADER_OR_FOLLOWER for a stale broker epoch: the follower has restarted and may have lost records.
     pub fn note_fetch(
         &mut self,
         log: &mut LogContext<'_>,
@@ -63,7 +63,7 @@ impl Partition {
             return Ok(());
         }
         let is_eligible = brokers.is_eligible(fetch.node, fetch.broker_epoch);
-        let Role::Leading(leadership) = &mut self.role else {
+        let Role::Leading(leadership, _) = &mut self.role else {
             return Err(FetchRefusal::NotLeader);
         };
         let known = leadership.follower(fetch.node);
@@ -78,7 +78,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Takes note that what is known of a broker has changed: it may join the ISR now, or not any more.
+    /// Rechecks a broker's ISR eligibility after its registration changed.
     pub fn on_broker(
         &mut self,
         log: &mut LogContext<'_>,
@@ -86,16 +86,15 @@ impl Partition {
         brokers: &KnownBrokers,
         effects: &mut Effects,
     ) {
-        if let Role::Leading(leadership) = &mut self.role {
+        if let Role::Leading(leadership, _) = &mut self.role {
             leadership.on_broker(node, brokers, log.planted);
             self.settle(log, effects);
         }
     }
 
-    /// Proposes to remove members of the ISR that have lagged for too long.
     pub(super) fn shrink_isr(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
         let view = self.view(log.now.instant, log.planted);
-        if let Role::Leading(leadership) = &mut self.role {
+        if let Role::Leading(leadership, _) = &mut self.role {
             let proposal = leadership.maybe_shrink(&view);
             self.propose(proposal, effects);
         }
@@ -118,9 +117,8 @@ impl Partition {
         effects.duties.push(PartitionDuty::ProposeIsr(proposal));
     }
 
-    /// Asks for another leader where this one's log cannot be served and others are in sync: nobody else would notice, since this broker
-    /// lives. Each state of the partition is asked about once, and one soon after another waits: the controller may refuse what it was
-    /// asked and change the partition with that.
+    /// Requests another leader from the ISR if this leader's log is offline. The broker still heartbeats, so the controller would
+    /// not notice. One request is sent per partition epoch, with a backoff because a rejection may bump that epoch.
     pub(super) fn hand_over(&mut self, now: Instant, effects: &mut Effects) {
         let due = self.hands_over_at();
         if due.is_none_or(|due| due > now) {
@@ -136,7 +134,7 @@ impl Partition {
         let proposal = IsrProposal {
             id: ProposalId {
                 leader_epoch: assignment.epoch,
-                // Behind all that this broker proposed as the leader.
+                // Above the number of every proposal that this broker made as leader.
                 number: u64::MAX - u64::from(partition_epoch.unsigned_abs()),
             },
             partition_epoch,
@@ -146,7 +144,7 @@ impl Partition {
         self.propose(Some(proposal), effects);
     }
 
-    /// Returns when another leader is to be asked for; `None` if this one can lead, or nobody else can.
+    /// Returns when to request another leader; `None` if this replica can lead or no other can.
     pub(super) fn hands_over_at(&self) -> Option<Instant> {
         let assignment = &self.assignment;
         let is_offline = matches!(self.state, PartitionState::Offline(_));
@@ -161,7 +159,7 @@ impl Partition {
         }
     }
 
-    /// Takes the controller's answer to a proposal; one to any other than the proposal in flight changes nothing.
+    /// Handles the controller's response to a proposal. Only the proposal in flight affects the ISR.
     pub fn on_isr_answer(
         &mut self,
         log: &mut LogContext<'_>,
@@ -175,18 +173,18 @@ impl Partition {
                 error: settled.error,
             });
         }
-        if let Role::Leading(leadership) = &mut self.role {
+        if let Role::Leading(leadership, _) = &mut self.role {
             leadership.on_answer(settled.id, settled.answer, log.now.instant);
         }
         self.settle(log, effects);
     }
 
-    /// Moves the high watermark and answers what it, or the local copy, now covers.
-    pub(super) fn count(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
+    /// Advances the high watermark, expands the ISR, and acknowledges the appends that now satisfy their `acks`.
+    pub(super) fn advance_leader(&mut self, log: &LogContext<'_>, effects: &mut Effects) {
         let counted = self.counted(log.planted);
         let view = self.view(log.now.instant, log.planted);
         let end = self.log.written_end();
-        let Role::Leading(leadership) = &mut self.role else {
+        let Role::Leading(leadership, _) = &mut self.role else {
             return;
         };
         if log.planted.has(Planted::B115) {
@@ -196,7 +194,7 @@ impl Partition {
             effects.duties.push(PartitionDuty::Serve);
         }
         leadership.count_local(counted);
-        let is_confirmed = !self.elections.is_isr_unconfirmed;
+        let is_confirmed = !self.guard.is_isr_unconfirmed();
         if !is_confirmed && let Some(proposal) = leadership.maybe_confirm(&view) {
             effects.duties.push(PartitionDuty::ProposeIsr(proposal));
         }
@@ -212,12 +210,14 @@ impl Partition {
             );
             self.move_high_watermark(offset, effects);
         }
-        if let Role::Leading(leadership) = &mut self.role {
+        if let Role::Leading(leadership, _) = &mut self.role {
             let proposal = leadership.maybe_expand(self.high_watermark, &view);
             self.propose(proposal, effects);
         }
         let log_start = self.log.start();
-        while let Some((accepted, token)) = self.parked.pop_done(counted, self.high_watermark) {
+        while let Role::Leading(_, parked) = &mut self.role
+            && let Some((accepted, token)) = parked.pop_done(counted, self.high_watermark)
+        {
             let done = Acknowledged {
                 base_offset: accepted.base_offset,
                 log_append_time: accepted.log_append_time,

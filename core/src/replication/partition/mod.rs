@@ -1,6 +1,7 @@
-//! One partition on this broker: its log, its role, and what waits for it.
+//! One replica on this broker: drives its log and switches between the leader and follower roles.
 
 mod appending;
+mod checkpoints;
 mod compacting;
 mod duty;
 mod flush_interval;
@@ -14,45 +15,48 @@ mod scrubbing;
 mod staleness;
 pub(super) mod tail_caches;
 mod truncated_tail;
+mod truncation_guard;
 mod view;
 mod watermark;
 
 pub use appending::{Acknowledged, AppendFailure, AppendRefusal};
 pub use duty::PartitionDuty;
 pub(crate) use staleness::Freshness;
-pub(crate) use truncated_tail::Elections;
+pub(crate) use truncation_guard::Elections;
 
 use std::sync::Arc;
 
-use self::flush_interval::FlushInterval;
+use self::{
+    checkpoints::Checkpoints, flush_interval::FlushState, truncation_guard::TruncationGuard,
+};
 use super::{
     Effects, LeaderAssignment, Leadership, ParkedAcks, ReplicationConfig, TopicSettings,
     following::Following,
 };
 use crate::{
-    event::{Event, OfflineReason, StartReason},
-    ids::{Epoch, Offset, TopicPartition, Uuid},
+    event::{Event, OfflineReason},
+    ids::{Offset, TopicPartition, Uuid},
     log::{
         FlushSet, Log, LogContext, LogEvent, LookupOutcome, LookupTarget, PendingFlush, ReadId,
-        ReadOutcome, ReadRequest, Removals,
+        ReadOutcome, ReadRequest,
     },
     storage::Completion,
     time::{Instant, Timestamp},
 };
 
-/// When a copy counts (architecture: storage).
+/// The flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FlushRule {
-    /// `flush.messages=1`: when it is flushed.
+    /// `flush.messages=1`: once the record is fsynced.
     Durable,
-    /// Any other value: when it is written to the page cache.
+    /// Any other value: once the record is in the page cache.
     Replicated,
 }
 
-/// How far a partition is from being served.
+/// The lifecycle state of a partition's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PartitionState {
-    /// Nothing of the log was read yet; the first use opens it.
+    /// The log has not been read yet; its first use opens it.
     Closed,
     /// Recovery is under way.
     Opening,
@@ -64,16 +68,22 @@ pub enum PartitionState {
     Deleted,
 }
 
-/// What this replica does.
 #[derive(Debug)]
 enum Role {
     /// Neither leads nor follows: there is no leader, or the log is not open.
     Idle,
-    Leading(Box<Leadership>),
+    Leading(Box<Leadership>, ParkedAcks),
     Following(Following),
 }
 
-/// One partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shutdown {
+    NotStarted,
+    Closing,
+    Closed,
+}
+
+/// The local replica of a partition, like Kafka's `Partition`.
 #[derive(Debug)]
 pub struct Partition {
     name: TopicPartition,
@@ -85,41 +95,14 @@ pub struct Partition {
     assignment: LeaderAssignment,
     role: Role,
     high_watermark: Offset,
-    /// The most that the checkpoint of high watermarks may say of this log.
-    checkpointed: Offset,
-    /// Whether that is more than the log has. Nothing may follow then: after a crash it would be taken for committed.
-    awaits_watermark: bool,
-    /// The partition epoch in which another leader was last asked for, and when.
-    handed_over: Option<(i32, Instant)>,
-    flush_interval: FlushInterval,
-    parked: ParkedAcks,
-    closing: bool,
-    /// The log was asked to close: a clean stop vouches for its end, and nothing may come behind it.
-    is_sealed: bool,
-    vouched: bool,
-    /// Everything below is deleted, even where the log still holds some of it: it begins with a whole batch.
-    start_floor: Offset,
-    /// The high watermark from before the log began anew, while the log-start checkpoint may not say so yet.
-    unsettled_start: Option<Offset>,
-    /// The log start offset from before then. Recovery takes a flushed offset above the checkpointed start for lost records.
-    flushed_max: Offset,
-    /// How far the log was synced when that was last told.
-    synced: Offset,
-    /// Which rule asked for the next move of the log start; nothing where a client did.
-    start_reason: Option<StartReason>,
-    elections: Elections,
-    allows_unclean_election: bool,
-    /// The epoch of the last rejected truncation, until the log has been truncated.
-    rejected_cut: Option<Epoch>,
-    /// The last leader epoch in which a fetch found this log to be a prefix of the leader's.
-    matched_epoch: Epoch,
+    checkpoints: Checkpoints,
+    flush: FlushState,
+    guard: TruncationGuard,
+    /// Outlives the follower role until the end of the step, which closes its file.
     tail_copy: Option<Box<truncated_tail::TailCopy>>,
-    /// The log end at the last switch to `durable`.
-    unflushed_end: Offset,
-    /// The leader epoch, and the state of that leader's log, in which this replica began to fetch from empty.
-    copy_source: Option<(Epoch, Removals)>,
-    /// Set only by the planted bug B104.
-    skips_fsync: bool,
+    /// The partition epoch and time of the last request for another leader. Its backoff spans leader epochs.
+    handed_over: Option<(i32, Instant)>,
+    shutdown: Shutdown,
 }
 
 impl Partition {
@@ -134,7 +117,6 @@ impl Partition {
         vouched: bool,
     ) -> Self {
         Self {
-            vouched,
             name,
             topic_id,
             log,
@@ -144,30 +126,16 @@ impl Partition {
             assignment,
             role: Role::Idle,
             high_watermark: 0,
-            checkpointed: 0,
-            awaits_watermark: false,
-            handed_over: None,
-            flush_interval: FlushInterval::default(),
-            parked: ParkedAcks::default(),
-            closing: false,
-            is_sealed: false,
-            start_floor: 0,
-            unsettled_start: None,
-            flushed_max: Offset::MAX,
-            synced: 0,
-            start_reason: None,
-            elections: Elections::default(),
-            allows_unclean_election: false,
-            rejected_cut: None,
-            matched_epoch: Epoch(-1),
+            checkpoints: Checkpoints::new(vouched),
+            flush: FlushState::default(),
+            guard: TruncationGuard::default(),
             tail_copy: None,
-            unflushed_end: 0,
-            copy_source: None,
-            skips_fsync: false,
+            handed_over: None,
+            shutdown: Shutdown::NotStarted,
         }
     }
 
-    /// Takes a completion of one of the log's operations.
+    /// Handles the completion of one of the partition's storage operations.
     pub fn on_completion(
         &mut self,
         log: &mut LogContext<'_>,
@@ -182,12 +150,12 @@ impl Partition {
         self.settle(log, effects);
     }
 
-    /// Does what the deadline was for.
+    /// Runs the timers that are due at [`Self::deadline`].
     pub fn on_timeout(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.log.on_timeout(log);
         match &mut self.role {
             Role::Idle => self.hand_over(log.now.instant, effects),
-            Role::Leading(_) => self.shrink_isr(log, effects),
+            Role::Leading(..) => self.shrink_isr(log, effects),
             Role::Following(following) => following.end_pause(log.now.instant),
         }
         self.settle(log, effects);
@@ -205,7 +173,7 @@ impl Partition {
         outcome
     }
 
-    /// Looks an offset up by time or by its role.
+    /// Looks up an offset for ListOffsets.
     pub fn look_up(
         &mut self,
         log: &mut LogContext<'_>,
@@ -218,7 +186,7 @@ impl Partition {
         outcome
     }
 
-    /// Lets the log say what retention no longer covers; the answer is an effect, now or after reading timestamps.
+    /// Checks retention. The new log start arrives as an effect, now or after timestamps have been read.
     pub fn apply_retention(
         &mut self,
         log: &mut LogContext<'_>,
@@ -229,59 +197,57 @@ impl Partition {
         self.settle(log, effects);
     }
 
-    /// Removes all records before an offset that is durably the log start already.
+    /// Deletes all records below an offset that is already checkpointed as the log start.
     pub fn delete_before(
         &mut self,
         log: &mut LogContext<'_>,
         offset: Offset,
         effects: &mut Effects,
     ) {
-        let reason = self.start_reason.take();
-        let reason = reason.unwrap_or(StartReason::DeleteRecords);
+        let reason = self.checkpoints.take_start_reason();
         self.log.delete_before(log, offset, reason);
         self.high_watermark = self.high_watermark.max(self.log.start());
         self.settle(log, effects);
     }
 
-    /// Adds what must be synced for all written records to be durable.
+    /// Adds the files that need an fsync to make all written records durable.
     pub fn flush_set(&mut self, set: &mut FlushSet) -> Option<PendingFlush> {
         let mark = self.log.flush_set(set);
         let end = mark.map(|_| self.log.written_end());
-        self.flush_interval.on_submitted(end);
+        self.flush.on_submitted(end);
         mark
     }
 
-    /// Takes note of a sync that covered a flush set.
+    /// Handles the completed fsync of a flush set.
     pub fn on_flushed(
         &mut self,
         log: &mut LogContext<'_>,
         mark: PendingFlush,
         effects: &mut Effects,
     ) {
-        self.flush_interval.on_flushed();
+        self.flush.on_flushed();
         self.log.flush_done(log, mark);
         self.settle(log, effects);
     }
 
-    /// Swaps the settings. A switch to `durable` holds at once for this copy; for the whole ISR it is in force with the next leader
-    /// epoch, see [`Leadership::rule_in_force`].
+    /// Replaces the settings. A switch to `durable` applies to this replica at once, and to the whole ISR from the next leader
+    /// epoch; see [`Leadership::rule_in_force`].
     pub fn set_settings(&mut self, settings: Arc<TopicSettings>, effects: &mut Effects) {
         self.log.set_config(Arc::clone(&settings.log));
         let durable = settings.rule == FlushRule::Durable && self.settings.rule != settings.rule;
         match (&mut self.role, settings.rule) {
-            (Role::Leading(leadership), FlushRule::Replicated) => leadership.weaken_rule(),
+            (Role::Leading(leadership, _), FlushRule::Replicated) => leadership.weaken_rule(),
             (Role::Following(following), _) => following.tell_again(),
             _ => {}
         }
         if durable {
-            self.unflushed_end = self.log.end();
+            self.flush.on_switch_to_durable(&self.log);
         }
         self.settings = settings;
         effects.dirty |= durable || self.awaits_flush();
     }
 
-    /// Takes what the controller has committed about the partition's leader and replicas. What is older than what is known,
-    /// by leader epoch or partition epoch, changes nothing.
+    /// Applies the committed leader, replicas and ISR. Ignores an older leader epoch or partition epoch.
     pub fn assign(
         &mut self,
         log: &mut LogContext<'_>,
@@ -293,7 +259,7 @@ impl Partition {
             return;
         }
         if assignment.partition_epoch == known.partition_epoch {
-            // Whoever says the same again, as a snapshot does, has withdrawn what was proposed.
+            // A caller that repeats an assignment, as after a snapshot, has withdrawn the pending proposal.
             self.handed_over = None;
         }
         let is_new_epoch = assignment.epoch > known.epoch;
@@ -302,44 +268,43 @@ impl Partition {
         if is_new_epoch {
             self.drop_role(AppendFailure::NotLeader, effects);
             self.take_role(log, effects);
-        } else if let Role::Leading(leadership) = &mut self.role {
+        } else if let Role::Leading(leadership, _) = &mut self.role {
             removal::update_followers(leadership, &self.assignment, log.planted);
         }
-        if (is_new_epoch || self.elections.is_isr_unconfirmed) && self.must_open() {
+        if (is_new_epoch || self.guard.is_isr_unconfirmed()) && self.must_open() {
             effects.duties.push(PartitionDuty::Open);
         }
         self.hand_over(log.now.instant, effects);
         self.settle(log, effects);
     }
 
-    /// Returns whether the log has to be opened though nobody uses it: a follower asks, and is not asked. A leader's followers and
-    /// clients use its log, but it must lead to confirm its ISR.
+    /// Returns whether the log must open without a request: a follower must fetch, and a leader may have to confirm its ISR.
     pub(super) fn must_open(&self) -> bool {
         let leader = self.assignment.leader;
         self.state == PartitionState::Closed
             && leader.is_some_and(|leader| {
-                leader != self.assignment.local || self.elections.is_isr_unconfirmed
+                leader != self.assignment.local || self.guard.is_isr_unconfirmed()
             })
             && self.is_replica(self.assignment.local)
     }
 
-    /// Takes up the assigned role, once the log is open: also after a truncation for an earlier leader.
+    /// Starts the assigned role once the log is open, and any truncation for an earlier leader has finished.
     fn take_role(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state != PartitionState::Open
             || !self.log.is_open()
-            || self.awaits_watermark
+            || self.checkpoints.awaits_high_watermark()
             || !matches!(self.role, Role::Idle)
             || !self.is_replica(self.assignment.local)
         {
             return;
         }
         match self.assignment.leader {
-            // Records that are still on their way to the file may never get there, and an epoch begins where the log ends.
-            Some(leader) if leader == self.assignment.local && self.is_writing() => {}
+            Some(leader) if leader != self.assignment.local => self.follow(log, leader, effects),
+            // An epoch starts at the log end offset, and a write in flight may still fail.
+            Some(_) if self.is_writing() => {}
             // Without the checkpoint, a crash would leave a log that seems to have lost its first segment.
-            Some(leader) if leader == self.assignment.local && self.unsettled_start.is_some() => {}
-            Some(leader) if leader == self.assignment.local => self.lead(log, effects),
-            Some(leader) => self.follow(log, leader, effects),
+            Some(_) if self.checkpoints.awaits_start() => {}
+            Some(_) => self.lead(log, effects),
             None => {}
         }
     }
@@ -348,34 +313,33 @@ impl Partition {
         if matches!(self.role, Role::Following(_)) {
             effects.duties.push(PartitionDuty::Unfollow);
         }
+        self.fail_appends_from(Offset::MIN, failure, effects);
         self.role = Role::Idle;
         self.log.keep_unsettled(false);
         effects.changed = true;
-        self.fail_all(failure, effects);
     }
 
-    /// Deletes the partition with all it holds.
+    /// Deletes the partition and its log.
     pub fn delete(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         self.drop_role(AppendFailure::Deleted, effects);
-        // Whoever waits for the log to open waits in vain.
+        // Wake the requests that wait for the log to open.
         effects.opened |= self.state == PartitionState::Opening;
         self.state = PartitionState::Deleted;
         self.log.delete(log);
         self.settle(log, effects);
     }
 
-    /// Writes what a clean stop needs on disk.
+    /// Closes the log for a clean shutdown.
     pub fn close(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state == PartitionState::Open {
-            self.closing = true;
-            self.is_sealed = true;
+            self.shutdown = Shutdown::Closing;
             self.forget_cut();
             self.log.close(log);
             self.settle(log, effects);
         }
     }
 
-    /// Writes index entries that wait in memory, so that the synced mark can follow the flushed records.
+    /// Writes buffered index entries, so that the checkpointed flushed offset can advance.
     pub fn write_indexes(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.state == PartitionState::Open {
             self.log.write_indexes(log);
@@ -385,7 +349,7 @@ impl Partition {
         }
     }
 
-    /// Handles what the log has to tell until it is quiet, then counts copies anew.
+    /// Ends every step: handles the log's events, advances the role and requests fsyncs.
     fn settle(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         while !log.events.is_empty() {
             for event in std::mem::take(log.events) {
@@ -395,18 +359,17 @@ impl Partition {
         self.drop_stale_copy(log);
         match &self.role {
             Role::Idle => {}
-            Role::Leading(_) => self.count(log, effects),
-            Role::Following(_) => self.keep_up(log, effects),
+            Role::Leading(..) => self.advance_leader(log, effects),
+            Role::Following(_) => self.advance_follower(log, effects),
         }
         if self.state == PartitionState::Open {
-            let synced = self.synced_mark();
-            effects.synced |= synced > std::mem::replace(&mut self.synced, synced);
+            effects.synced |= self.checkpoints.report_flushed(self.synced_mark());
             effects.dirty |= self.log.is_emptying() && self.log.needs_flush();
         }
         let (waits, now) = (self.awaits_flush(), log.now.instant);
-        self.flush_interval
+        self.flush
             .poll(&self.name, &self.log, &self.settings, waits, now, effects);
-        effects.dirty |= self.closing && self.log.needs_flush();
+        effects.dirty |= self.shutdown == Shutdown::Closing && self.log.needs_flush();
         invariants::check(self);
     }
 
@@ -414,12 +377,12 @@ impl Partition {
         match event {
             LogEvent::Opened { .. } => self.on_opened(log, effects),
             LogEvent::Written { .. } => {
-                // A follower asks for more only when all that it was sent counts: to sync a part of it gains nothing.
+                // A follower fetches again only once the whole response is stored, so a partial fsync gains nothing.
                 let is_part = self.following().is_some() && self.is_writing();
                 effects.dirty |= self.settings.rule == FlushRule::Durable && !is_part;
                 self.take_role(log, effects);
             }
-            // Where every record is flushed, the next flush covers these. The cleaner cannot wait for one.
+            // Under `durable` the next append's fsync covers these files, but the cleaner cannot wait for it.
             LogEvent::SealWritten => {
                 effects.dirty |=
                     self.settings.rule == FlushRule::Replicated || self.settings.log.compact;
@@ -430,9 +393,7 @@ impl Partition {
                     crate::storage::FaultKind::NoSpace => AppendFailure::NoSpace,
                     _ => AppendFailure::NotWritten,
                 };
-                while let Some(token) = self.parked.pop_undone(from) {
-                    effects.acknowledged.push((token, Err(failure)));
-                }
+                self.fail_appends_from(from, failure, effects);
                 self.pause_following(log);
                 self.take_role(log, effects);
             }
@@ -441,7 +402,7 @@ impl Partition {
             }
             LogEvent::ReadDone { id, result } => effects.reads.push((id, result)),
             LogEvent::LookupDone { id, result } => effects.lookups.push((id, result)),
-            // The log has told people already, with a notice.
+            // The log has already emitted an event for the operator.
             LogEvent::Offline { reason, .. } => {
                 self.state = PartitionState::Offline(reason);
                 self.drop_role(AppendFailure::Offline, effects);
@@ -450,28 +411,30 @@ impl Partition {
             }
             LogEvent::SyncFailed { path, fault } => effects.sync_failed = Some((path, fault)),
             LogEvent::Closed => {
-                self.closing = false;
+                if self.is_sealed() {
+                    self.shutdown = Shutdown::Closed;
+                }
                 effects.closed = true;
             }
             LogEvent::Unlinked => effects.unlinked = true,
             LogEvent::Foreign { owner, is_empty } => self.on_foreign(owner, is_empty, effects),
             LogEvent::Deleted => effects.gone = true,
             LogEvent::Notice(event) => {
-                // A sealed segment is flushed whatever the rule, so that recovery never reads it again (as in Kafka). Where the
-                // write behind it is to be flushed too, one sync does for both.
+                // As in Kafka, a sealed segment is fsynced under any policy, so that recovery skips it. If the write in flight
+                // needs an fsync too, one covers both.
                 let waits = self.settings.rule == FlushRule::Durable && self.is_writing();
                 effects.dirty |= matches!(event, Event::SegmentRolled { .. }) && !waits;
                 effects.events.push(event);
             }
             LogEvent::RetentionDue { start, reason } => {
-                self.start_reason = Some(reason);
+                self.checkpoints.set_start_reason(reason);
                 effects.retention = Some(start.max(effects.retention.unwrap_or(start)));
             }
             LogEvent::Truncated { .. } => {
                 effects.dirty |= self.settings.rule == FlushRule::Durable && self.log.needs_flush();
                 self.on_truncated(log, effects);
                 // The log ignores a close while it truncates.
-                if self.closing {
+                if self.shutdown == Shutdown::Closing {
                     self.log.close(log);
                 }
             }
@@ -480,18 +443,23 @@ impl Partition {
         }
     }
 
-    /// Returns whether records that were assigned offsets are still on their way to the file.
     fn is_writing(&self) -> bool {
         self.log.written_end() < self.log.end()
     }
 
-    fn fail_all(&mut self, failure: AppendFailure, effects: &mut Effects) {
-        while let Some(token) = self.parked.pop_undone(Offset::MIN) {
+    /// Returns whether a clean shutdown has fixed the log end offset, so that no append may follow.
+    fn is_sealed(&self) -> bool {
+        self.shutdown != Shutdown::NotStarted
+    }
+
+    fn fail_appends_from(&mut self, from: Offset, failure: AppendFailure, effects: &mut Effects) {
+        while let Role::Leading(_, parked) = &mut self.role
+            && let Some(token) = parked.pop_undone(from)
+        {
             effects.acknowledged.push((token, Err(failure)));
         }
     }
 
-    /// Sets what the broker configures for replication.
     pub(super) const fn configure(&mut self, config: ReplicationConfig) {
         self.config = config;
     }

@@ -1,4 +1,4 @@
-//! A partition's way from closed to open.
+//! Opens a partition's log and restores its high watermark.
 
 use super::{Partition, PartitionDuty, PartitionState};
 use crate::{
@@ -13,7 +13,7 @@ impl Partition {
         &mut self.log.integrity
     }
 
-    /// Starts to open the log, if nobody did.
+    /// Starts to open the log if it is closed.
     pub fn open(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
         if self.request_open() {
             self.start_recovery(log, effects);
@@ -57,12 +57,15 @@ impl Partition {
         }
         self.state = PartitionState::Open;
         effects.opened = true;
-        self.skips_fsync = log.planted.has(Planted::B104)
+        if log.planted.has(Planted::B104)
             && self.log.end() == 0
-            && self.assignment.partition_epoch > 0;
-        // What the checkpoint says was committed still is, as far as the log has it.
-        self.high_watermark = self
-            .checkpointed
+            && self.assignment.partition_epoch > 0
+        {
+            self.flush.skip_fsync();
+        }
+        // Records below the checkpointed high watermark are still committed, if the log has them.
+        let checkpointed = self.checkpoints.high_watermark();
+        self.high_watermark = checkpointed
             .min(self.log.written_end())
             .max(self.log.start());
         self.log.settle_below(self.high_watermark);

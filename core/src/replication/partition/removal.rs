@@ -1,4 +1,4 @@
-//! A replica leaves the replica set.
+//! Handles the removal of a replica from the replica set.
 
 use super::Partition;
 use crate::{

@@ -1,4 +1,4 @@
-//! What becomes of a replica in which the scrub finds corruption.
+//! Scrubs a replica's log and handles the corruption found.
 
 use super::Partition;
 use crate::{
@@ -17,7 +17,7 @@ impl Partition {
         supports_repair: bool,
         effects: &mut Effects,
     ) -> ScrubStep {
-        if self.is_sealed {
+        if self.is_sealed() {
             return ScrubStep::Done;
         }
         let step = self.log.scrub(log, chunk_bytes);

@@ -35,15 +35,12 @@ impl Partition {
         leader: Removals,
         effects: &mut Effects,
     ) -> Freshness {
-        let is_current = matches!(&self.role, Role::Following(following) if following.is_current(&self.log, sent));
-        if !is_current || self.is_sealed || self.awaits_watermark {
-            return Freshness::Retry;
-        }
-        let source = Some((self.assignment.epoch, leader));
-        if self.log.start() == self.log.end() && !self.log.has_open_transaction() {
-            self.copy_source = source;
-        }
-        let freshness = if self.copy_source != source {
+        let is_blocked = self.is_sealed() || self.checkpoints.awaits_high_watermark();
+        let following = match &mut self.role {
+            Role::Following(it) if !is_blocked && it.is_current(&self.log, sent) => it,
+            _ => return Freshness::Retry,
+        };
+        let freshness = if !following.check_removals(&self.log, leader) {
             Freshness::Stale
         } else if self.log.raise_removal_offset(log, leader.end) {
             return Freshness::Fresh;

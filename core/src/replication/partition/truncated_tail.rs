@@ -1,12 +1,11 @@
-//! Guards truncation: committed records stay unless an unclean election gave them up, and records that may have been
-//! acknowledged are copied aside first.
+//! Rejects unsafe truncations, and backs up possibly acknowledged records before a follower truncates them.
 
 use bytes::Bytes;
 
-use super::{Partition, Role};
+use super::{Elections, Partition, Role};
 use crate::{
     event::Event,
-    ids::{Epoch, Offset, Uuid},
+    ids::{Offset, Uuid},
     log::{FetchSlice, LogContext, ReadError, ReadId, ReadOutcome, ReadRequest, set_aside_name},
     planted::Planted,
     replication::{
@@ -20,19 +19,8 @@ use crate::{
 };
 
 const READ_BYTES: u32 = 1 << 20;
-/// Marks the ids of the copy's reads. No caller's tag has these bits.
+/// Tags the ids of the backup's reads. No caller's tag has these bits.
 const READ_TAG: u64 = 0xf << 56;
-
-/// The elections that let a follower truncate more than uncommitted records.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Elections {
-    /// The latest epoch whose leader came from outside the ISR and ELR.
-    pub(crate) recovery_epoch: Option<Epoch>,
-    /// The latest of those that was requested or configured. `None` at feature levels that do not record it.
-    pub(crate) unclean_epoch: Option<Epoch>,
-    /// Whether the controller removed replicas from the ISR that it still counts on for a log comparison.
-    pub(crate) is_isr_unconfirmed: bool,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
@@ -43,7 +31,6 @@ enum Step {
     Sync,
 }
 
-/// A copy in progress.
 #[derive(Debug)]
 pub(super) struct TailCopy {
     cut: Cut,
@@ -58,17 +45,16 @@ pub(super) struct TailCopy {
 }
 
 impl Partition {
-    pub(crate) fn set_elections(&mut self, mut elections: Elections) {
-        elections.recovery_epoch = elections.recovery_epoch.max(self.elections.recovery_epoch);
-        self.elections = elections;
+    pub(crate) fn set_elections(&mut self, elections: Elections) {
+        self.guard.set_elections(elections);
     }
 
     /// Sets `unclean.leader.election.enable`.
     pub(crate) const fn allow_unclean_election(&mut self, is_allowed: bool) {
-        self.allows_unclean_election = is_allowed;
+        self.guard.allow_unclean_election(is_allowed);
     }
 
-    /// Returns whether a truncation is rejected, or has to wait for a copy of the records.
+    /// Returns whether a truncation is rejected, or must wait for a backup of the records.
     pub(super) fn hold_cut(
         &mut self,
         log: &mut LogContext<'_>,
@@ -80,12 +66,12 @@ impl Partition {
             return false;
         }
         let is_committed = from < self.high_watermark;
-        if is_committed && !self.may_truncate_committed() {
+        if is_committed && !self.guard.may_truncate(&self.log, self.high_watermark) {
             self.reject_cut(log, cut.to, effects);
             return true;
         }
         // The high watermark lags, so any record from before such an election may have been acknowledged.
-        let predates_recovery = self.epoch_at(from) < self.elections.recovery_epoch;
+        let predates_recovery = self.guard.predates_recovery(&self.log, from);
         let (start, first_dirty) = (self.log.start(), self.log.first_dirty_offset());
         let is_compacted = self.log.config().compact || first_dirty > start;
         if is_compacted && from > start && !cut.fully && (is_committed || from < first_dirty) {
@@ -99,33 +85,14 @@ impl Partition {
 
     /// Returns whether this log may have acknowledged records that its leader has lost.
     pub(crate) fn may_have_lost_records(&self) -> bool {
-        let assignment = &self.assignment;
-        let is_in_isr = assignment.isr.contains(&assignment.local);
-        let matched = if is_in_isr {
-            assignment.epoch
-        } else {
-            self.matched_epoch
-        };
-        let has_records = self.checkpointed.max(self.log.end()) > 0;
-        self.rejected_cut.is_some() || has_records && Some(matched) < self.elections.recovery_epoch
-    }
-
-    fn may_truncate_committed(&self) -> bool {
-        let committed_in = self.epoch_at(self.high_watermark - 1);
-        let unclean_epoch = self.elections.unclean_epoch;
-        self.allows_unclean_election || unclean_epoch.is_none() || committed_in < unclean_epoch
-    }
-
-    fn epoch_at(&self, offset: Offset) -> Option<Epoch> {
-        let mut entries = self.log.epoch_entries().iter();
-        let entry = entries.rfind(|(_, start)| *start <= offset);
-        Some(entry.map_or(Epoch(0), |(epoch, _)| *epoch))
+        let has_records = self.checkpoints.high_watermark().max(self.log.end()) > 0;
+        self.guard.has_rejected() || has_records && self.guard.missed_recovery(&self.assignment)
     }
 
     fn reject_cut(&mut self, log: &LogContext<'_>, to: Offset, effects: &mut Effects) {
         if let Role::Following(following) = &mut self.role {
             following.stage = Stage::Fetching;
-            if self.rejected_cut.replace(following.epoch) != Some(following.epoch) {
+            if self.guard.reject(following.epoch) {
                 effects.events.push(Event::TruncationRejected {
                     partition: self.name.clone(),
                     leader: following.leader,
@@ -139,7 +106,8 @@ impl Partition {
     }
 
     fn begin_copy(&mut self, log: &mut LogContext<'_>, cut: Cut, from: Offset) {
-        // A retry reuses the name, so crashes and a full disk do not pile up copies.
+        debug_assert!(self.tail_copy.is_none() && from < self.log.end());
+        // A retry reuses the name, so crashes and a full disk do not pile up backups.
         let mut id = self.topic_id.0;
         id[4..8].copy_from_slice(&self.assignment.epoch.0.to_be_bytes());
         id[8..].copy_from_slice(&self.log.end().to_be_bytes());
@@ -162,7 +130,7 @@ impl Partition {
         }));
     }
 
-    /// Drops a copy that a change of role or a shutdown has overtaken.
+    /// Abandons the backup after a role change or a shutdown.
     pub(super) fn drop_stale_copy(&mut self, log: &mut LogContext<'_>) {
         if !matches!(&self.role, Role::Following(it) if it.stage == Stage::CopyingTail) {
             self.take_copy(log);
@@ -217,7 +185,7 @@ impl Partition {
     }
 
     fn read_tail(&mut self, log: &mut LogContext<'_>, effects: &mut Effects) {
-        let copy = self.tail_copy.as_mut().expect("a copy is in progress");
+        let copy = self.tail_copy.as_mut().expect("a backup is in progress");
         if copy.next >= self.log.end() {
             let (file, len) = (copy.file.expect("the file is open"), copy.position);
             return copy.submit(log, Step::Trim, FileOp::Truncate { file, len });
@@ -272,14 +240,14 @@ impl Partition {
         copy.submit(log, Step::Write, FileOp::Write { file, at, data });
     }
 
-    /// Truncates after a durable copy. After a fault the log stays whole, and the next fetch finds the divergence again.
+    /// Truncates after a durable backup. After a fault the log stays whole, and the next fetch finds the divergence again.
     fn end_copy(
         &mut self,
         log: &mut LogContext<'_>,
         fault: Option<StorageFault>,
         effects: &mut Effects,
     ) {
-        let copy = self.take_copy(log).expect("a copy is in progress");
+        let copy = self.take_copy(log).expect("a backup is in progress");
         effects.events.push(Event::TruncatedTailSetAside {
             partition: self.name.clone(),
             file: copy.path,
@@ -288,7 +256,7 @@ impl Partition {
             fault,
         });
         if fault.is_none() {
-            self.rejected_cut = None;
+            self.guard.on_tail_saved();
             return self.start_cut(log, copy.cut, effects);
         }
         self.set_stage(Stage::Fetching);

@@ -1,6 +1,6 @@
-//! What others may know of a partition.
+//! Read-only accessors of a partition, including the offsets to checkpoint.
 
-use super::{FlushInterval, FlushRule, Partition, PartitionState, Role};
+use super::{FlushRule, FlushState, Partition, PartitionState, Role};
 use crate::{
     controller::LogReport,
     ids::{Epoch, NodeId, Offset, TopicPartition, Uuid},
@@ -23,16 +23,16 @@ impl Partition {
         self.topic_id
     }
 
-    /// Returns how far the partition is from being served.
+    /// Returns the lifecycle state of the log.
     #[must_use]
     pub const fn state(&self) -> PartitionState {
         self.state
     }
 
-    /// Returns whether a clean stop may vouch for a log that was never opened: it was found clean, or is brand new.
+    /// Returns whether the log was shut down cleanly or is new, so that a clean shutdown need not open it.
     #[must_use]
     pub const fn is_vouched(&self) -> bool {
-        self.vouched
+        self.checkpoints.was_clean()
     }
 
     /// Returns the settings.
@@ -69,7 +69,7 @@ impl Partition {
     #[must_use]
     pub fn leadership(&self) -> Option<&Leadership> {
         match &self.role {
-            Role::Leading(leadership) => Some(leadership),
+            Role::Leading(leadership, _) => Some(leadership),
             Role::Idle | Role::Following(_) => None,
         }
     }
@@ -79,7 +79,7 @@ impl Partition {
     pub const fn following(&self) -> Option<NodeId> {
         match &self.role {
             Role::Following(following) => Some(following.leader),
-            Role::Idle | Role::Leading(_) => None,
+            Role::Idle | Role::Leading(..) => None,
         }
     }
 
@@ -89,16 +89,16 @@ impl Partition {
         &self.assignment
     }
 
-    /// Returns whether a node is this partition's follower.
+    /// Returns whether a node is in the replica set.
     #[must_use]
     pub fn is_replica(&self, node: NodeId) -> bool {
         self.assignment.replicas.contains(&node)
     }
 
-    /// Returns up to where this copy counts: below, no promise rests on it that a crash could break.
+    /// Returns the end of the records that this replica may acknowledge under its flush policy.
     pub(super) fn counted(&self, planted: PlantedSet) -> Offset {
         match self.settings.rule {
-            FlushRule::Durable if !planted.has(Planted::B33) && !self.skips_fsync => {
+            FlushRule::Durable if !planted.has(Planted::B33) && !self.flush.skips_fsync() => {
                 self.log.flushed_end()
             }
             FlushRule::Replicated if self.awaits_flush() => self.log.flushed_end(),
@@ -106,13 +106,13 @@ impl Partition {
         }
     }
 
-    /// Returns whether only fsynced records count under the policy `replicated`.
+    /// Returns whether acknowledgements wait for an fsync under the policy `replicated`.
     ///
     /// A reassignment deletes replicas that may have fsynced their records long ago, so a new replica must have done so too.
     pub(super) fn awaits_flush(&self) -> bool {
         let assignment = &self.assignment;
         let is_joining = assignment.adding > 0 && !assignment.isr.contains(&assignment.local);
-        is_joining || FlushInterval::is_full(&self.log, &self.settings)
+        is_joining || FlushState::is_full(&self.log, &self.settings)
     }
 
     pub(crate) fn is_durable(&self) -> bool {
@@ -123,7 +123,7 @@ impl Partition {
     pub(crate) fn has_flushed_acknowledged(&self) -> bool {
         self.is_durable()
             && self.assignment.isr.contains(&self.assignment.local)
-            && self.log.flushed_end() >= self.unflushed_end.min(self.log.end())
+            && self.flush.is_switch_complete(&self.log)
     }
 
     /// Describes the log of a leaderless partition; `None` while a write or truncation may still change it.
@@ -139,58 +139,62 @@ impl Partition {
         })
     }
 
-    /// Returns when a timeout is next wanted.
+    /// Returns when [`Self::on_timeout`] is next due.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let own = match &self.role {
             Role::Idle => self.hands_over_at(),
-            Role::Leading(leadership) => leadership.deadline(self.config.replica_lag_time_max_ms),
+            Role::Leading(leadership, _) => {
+                leadership.deadline(self.config.replica_lag_time_max_ms)
+            }
             Role::Following(following) => following.retry_at,
         };
-        let flush = self.flush_interval.deadline(&self.settings);
+        let flush = self.flush.deadline(&self.settings);
         [self.log.deadline(), own, flush]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Returns what the recovery-point checkpoint may say of this log: nothing past a cut that is about to be made.
+    /// Returns the recovery point to checkpoint, capped at a pending truncation.
     #[must_use]
     pub fn recovery_point(&self) -> Offset {
-        self.up_to_cut(self.log.recovery_point().min(self.flushed_max))
+        self.up_to_cut(self.checkpoints.flushed_entry(self.log.recovery_point()))
     }
 
-    /// Returns what the synced mark may say of this log: nothing past a cut that is about to be made.
+    /// Returns the flushed offset to checkpoint, capped at a pending truncation.
     #[must_use]
     pub fn synced_mark(&self) -> Offset {
-        self.up_to_cut(self.log.synced_mark().min(self.flushed_max))
+        self.up_to_cut(self.checkpoints.flushed_entry(self.log.synced_mark()))
     }
 
-    /// Returns what the checkpoint of high watermarks may say of this log. While a crash could still bring back what stood here
-    /// before the log began anew, a high watermark at the new start would call all of that committed.
+    /// Returns the high watermark to checkpoint. After a full truncation it stays at the old value until the new log start is
+    /// durable: a crash could restore the old records, and the new value would commit them.
     #[must_use]
     pub fn high_watermark_mark(&self) -> Offset {
-        // A log that nobody has opened since is as it was.
+        // An unopened log keeps its entry.
         if matches!(self.state, PartitionState::Closed | PartitionState::Opening) {
-            return self.checkpointed;
+            return self.checkpoints.high_watermark();
         }
-        self.unsettled_start.unwrap_or(self.high_watermark)
+        self.checkpoints.high_watermark_entry(self.high_watermark)
     }
 
-    /// Returns what the log-start checkpoint may say of this log.
+    /// Returns the log start offset to checkpoint.
     #[must_use]
     pub fn log_start_mark(&self) -> Offset {
-        self.log.start().max(self.start_floor)
+        self.checkpoints.log_start_entry(self.log.start())
     }
 
-    /// Returns an offset, or where the log is about to be cut if that is lower: what follows is no part of it any more.
+    /// Caps an offset at the pending truncation, if there is one.
     pub(in crate::replication) fn up_to_cut(&self, offset: Offset) -> Offset {
         match &self.role {
             Role::Following(following) => {
-                let kept = following.cut().map(|cut| cut.kept(&self.log));
+                let kept = following
+                    .pending_truncation()
+                    .map(|cut| cut.kept(&self.log));
                 kept.map_or(offset, |kept| offset.min(kept))
             }
-            Role::Idle | Role::Leading(_) => offset,
+            Role::Idle | Role::Leading(..) => offset,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! All partitions of this broker: found by name, driven by completions, flushed together.
+//! The table of this broker's partitions: looks them up, routes completions and timers, and runs group commits.
 
 mod opening;
 
@@ -27,14 +27,14 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// What the partitions need from the broker in every step.
+/// The broker's resources that every partition step borrows.
 #[derive(Debug)]
 pub struct Context<'a> {
     /// The time of the input being handled.
     pub now: Now,
-    /// Where storage operations go.
+    /// The queue for storage operations.
     pub storage: &'a mut StorageQueue,
-    /// Switched-on historical bugs.
+    /// The enabled planted bugs.
     pub planted: PlantedSet,
 }
 
@@ -44,7 +44,7 @@ struct TopicEntry {
     slots: Vec<Option<SlotId>>,
 }
 
-/// The table.
+/// All partitions of this broker, indexed by slot and by name.
 #[derive(Debug)]
 pub struct Partitions {
     slots: Vec<Option<Box<Partition>>>,
@@ -163,7 +163,7 @@ impl Partitions {
     /// Appends a checked batch to a partition.
     ///
     /// # Errors
-    /// Says why nothing was appended.
+    /// The partition is not writable, or the log rejected the batch.
     pub fn append(
         &mut self,
         context: &mut Context<'_>,
@@ -203,7 +203,7 @@ impl Partitions {
         })
     }
 
-    /// Takes a follower's fetch that was granted as a read; `None` if the partition is gone.
+    /// Records a follower's validated fetch; `None` if the partition is gone.
     pub fn note_fetch(
         &mut self,
         context: &mut Context<'_>,
@@ -218,7 +218,7 @@ impl Partitions {
         noted
     }
 
-    /// Takes what the metadata says of a broker; `None` if it is no longer registered.
+    /// Updates a broker's registration; `None` removes it.
     pub fn set_broker(
         &mut self,
         context: &mut Context<'_>,
@@ -242,12 +242,12 @@ impl Partitions {
         self.brokers = brokers;
     }
 
-    /// Takes the oldest thing that a partition needs done.
+    /// Takes the oldest action that a partition has requested.
     pub fn poll_duty(&mut self) -> Option<(SlotId, PartitionDuty)> {
         self.duties.pop_front()
     }
 
-    /// Runs a step of one partition and takes in what it did.
+    /// Runs a step of one partition and collects its effects.
     pub fn with<R>(
         &mut self,
         context: &mut Context<'_>,
@@ -359,7 +359,7 @@ impl Partitions {
         });
     }
 
-    /// Lets every partition whose deadline has passed do its work.
+    /// Runs the timers of every partition whose deadline has passed.
     pub fn on_timeout(&mut self, context: &mut Context<'_>) {
         self.group_commit.on_timeout(context.now.instant);
         while let Some((deadline, slot)) = self.timers.first().copied() {
@@ -380,10 +380,10 @@ impl Partitions {
         self.tail_caches.release(released);
     }
 
-    /// Takes the completion of a group commit.
+    /// Handles the completion of a group commit.
     ///
     /// # Errors
-    /// A failed sync is fatal for the log directory: its dirty pages are gone (catalogue B43).
+    /// A failed fsync is fatal for the log directory: its dirty pages are gone (catalogue B43).
     pub fn on_flushed(
         &mut self,
         context: &mut Context<'_>,
@@ -424,17 +424,17 @@ impl Partitions {
         &mut self.group_commit
     }
 
-    /// Marks a partition for the next group commit whatever its rule.
+    /// Includes a partition in the next group commit, regardless of its flush policy.
     pub fn mark_dirty(&mut self, slot: SlotId) {
         self.group_commit.fsync_in_place(slot);
     }
 
-    /// Takes the partitions of which more is synced than when they were last taken.
+    /// Takes the partitions whose flushed offset has advanced since the last call.
     pub fn take_synced(&mut self) -> BTreeSet<SlotId> {
         std::mem::take(&mut self.synced)
     }
 
-    /// Takes the oldest thing that a request may wait for.
+    /// Takes the oldest outcome.
     pub fn poll_outcome(&mut self) -> Option<Outcome> {
         self.outcomes.pop_front()
     }
@@ -486,7 +486,7 @@ impl Partitions {
         self.group_commit.is_idle()
     }
 
-    /// Returns when a partition next wants a timeout.
+    /// Returns the earliest deadline of any partition.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
         let first = self.timers.first().map(|(deadline, _)| *deadline);

@@ -1,5 +1,4 @@
-//! What must hold after every step, and what must have come about at rest. The ghost of what is committed is kept out here:
-//! a check that asked the machines could not see them wrong.
+//! Checks safety after every step and liveness at the end, against an independent reference model of the committed records.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +47,7 @@ impl Checks {
         }
     }
 
-    /// Notes that something moved which the invariants are about.
+    /// Records that the checked state has changed.
     pub(super) const fn touch(&mut self) {
         self.is_touched = true;
     }
@@ -82,7 +81,7 @@ impl Checks {
             .nodes
             .iter()
             .map(|(id, node)| {
-                // What a log that begins anew has let go of may still lie there.
+                // Fully truncated records may still be on disk.
                 let open = node.broker.as_ref().map(node::Broker::partition);
                 let open = open.filter(|partition| partition.log().is_open());
                 let start = open.map_or(0, |partition| partition.log().start());
@@ -98,7 +97,7 @@ impl Checks {
         Self::honest_acks(cluster, &logs)
     }
 
-    /// HWMonotonic, MinIsrCommit, CommittedAgreement: and what the high watermarks say is committed from now on.
+    /// Checks HWMonotonic, MinIsrCommit and CommittedAgreement, and adds newly committed batches to the model.
     fn watermarks(cluster: &mut Cluster, logs: &Logs) -> Result<(), String> {
         for (id, node) in &cluster.nodes {
             let Some(broker) = &node.broker else { continue };
@@ -148,8 +147,8 @@ impl Checks {
         Ok(())
     }
 
-    /// StrongIsr: who may be elected holds all that is committed. TruncBelowHW, LeaderCompleteness and UncleanExclusion
-    /// follow.
+    /// StrongIsr: every electable replica has all committed records. Implies TruncBelowHW, LeaderCompleteness and
+    /// UncleanExclusion.
     fn strong_isr(cluster: &Cluster, logs: &Logs) -> Result<(), String> {
         let controller = &cluster.controller;
         let electable = controller.partition.isr.iter().chain(&controller.elr);
@@ -184,7 +183,7 @@ impl Checks {
                 let Some(last) = first.iter().rev().find(is_equal) else {
                     continue;
                 };
-                // Segments below a log start go one by one.
+                // Segments below the log start are deleted one by one.
                 let from = first[0].base.max(second[0].base).max(deleted);
                 let part = |log: &'_ [Stored]| {
                     let part = log.iter().copied();
@@ -199,7 +198,7 @@ impl Checks {
         Ok(())
     }
 
-    /// CommitDurable: no copy shows records before it counts itself, followers included, which may lead next.
+    /// CommitDurable: no replica exposes records that it has not stored. This includes followers, which may lead next.
     fn visible(cluster: &Cluster) -> Result<(), String> {
         for (id, node) in &cluster.nodes {
             let partition = node.broker.as_ref().map(node::Broker::partition);
@@ -208,7 +207,7 @@ impl Checks {
             };
             let flushed = partition.log().flushed_end();
             let shown = partition.high_watermark();
-            // What is deleted is not shown, and need not be there.
+            // Deleted records are not exposed and may be missing.
             let gone = partition.log().start().max(cluster.checks.deleted);
             if cluster.checks.rule == FlushRule::Durable && shown > flushed.max(gone) {
                 return Err(format!(
@@ -249,8 +248,8 @@ impl Checks {
                     FlushRule::Durable => partition.log().flushed_end(),
                     FlushRule::Replicated => partition.log().written_end(),
                 };
-                // A log that begins within a batch is begun anew with the whole of it: it goes back, but only over what is
-                // deleted.
+                // A log that starts inside a batch restarts with the whole batch. Its end goes back, but only over deleted
+                // records.
                 let held = held
                     .max(broker.partition().log().start())
                     .max(cluster.checks.deleted);
@@ -265,7 +264,7 @@ impl Checks {
         Ok(())
     }
 
-    /// AckHonest: what is acknowledged to acks=-1 is committed at the offset that was told.
+    /// AckHonest: every batch acknowledged with acks=-1 is committed at the returned offset.
     fn honest_acks(cluster: &mut Cluster, logs: &Logs) -> Result<(), String> {
         for ack in std::mem::take(&mut cluster.checks.acks) {
             if ack.base_offset < cluster.checks.deleted {

@@ -1,5 +1,4 @@
-//! Three brokers, a network that delays, drops, doubles and reorders, crashes and power losses, and a clock: all drawn from a
-//! seed, all checked after every step.
+//! A seeded three-broker cluster with network faults, crashes and power losses, checked after every step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,14 +22,11 @@ use super::{
 
 pub(super) const REPLICAS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 pub(super) const MIN_ISR: usize = 2;
-/// How long a run is troubled.
 const FAULTS_MS: u64 = 6_000;
-/// How long it then has to come to rest.
+/// The time allowed for convergence after the faults.
 const REST_MS: u64 = 9_000;
-/// How long a sender waits for an answer.
 const TIMEOUT_MS: u64 = 900;
 
-/// One run.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Setup {
     pub(super) seed: u64,
@@ -60,7 +56,7 @@ enum Message {
 
 #[derive(Clone, Debug)]
 enum Event {
-    /// To a node, in one incarnation or in whichever lives.
+    /// Delivers to one incarnation of a node, or to any.
     Deliver(NodeId, Option<u64>, Box<Message>),
     ToController(Box<Message>),
     Storage(NodeId, u64),
@@ -70,7 +66,6 @@ enum Event {
     AlterTimeout(NodeId, u64, u64),
     Cut(NodeId, u64),
     Started(NodeId, u64),
-    /// The checkpoint of high watermarks is written.
     WatermarkKept(NodeId, u64),
     Boot(NodeId),
     Tick,
@@ -128,7 +123,7 @@ impl Cluster {
         cluster
     }
 
-    /// Runs through trouble and rest; says what was violated, if anything was.
+    /// Runs the fault phase and the recovery phase, and returns any violation.
     pub(super) fn run(&mut self) -> Result<(), String> {
         while let Some(((at, _), event)) = self.events.pop_first() {
             if at > FAULTS_MS + REST_MS {
@@ -217,7 +212,7 @@ impl Cluster {
         self.at(5, Event::Metadata(id, incarnation));
     }
 
-    /// Runs a step of a living broker and sends what it has to send.
+    /// Runs a step of a live broker and sends its messages.
     fn with(
         &mut self,
         id: NodeId,
@@ -248,7 +243,7 @@ impl Cluster {
         let deadline = broker.deadline();
         let partition = broker.partition();
         if partition.state() == PartitionState::Open && partition.log().is_open() {
-            // The checkpoint of log starts is written before anything is deleted, but after a log has begun anew.
+            // The log start is checkpointed before a deletion, but after a full truncation.
             if !broker.keeps_start {
                 node.marks.log_start = partition.log_start_mark();
             }
@@ -409,7 +404,6 @@ impl Cluster {
         }
     }
 
-    /// The checkpoint of log starts is written.
     fn keep_start(&mut self, id: NodeId, incarnation: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(broker) = &node.broker
@@ -422,7 +416,6 @@ impl Cluster {
         });
     }
 
-    /// The checkpoint of high watermarks is written.
     fn keep_watermark(&mut self, id: NodeId, incarnation: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(broker) = &node.broker

@@ -1,4 +1,4 @@
-//! Fetch sessions at the serving side, request by request.
+//! Tests of the fetch session cache.
 
 use crate::{
     ids::{ConnectionId, Offset},
@@ -58,7 +58,7 @@ fn session_at_rest_looks_at_nothing_until_something_changes() {
     assert_eq!(sessions.watchers(&2).collect::<Vec<_>>(), [77]);
     assert_eq!(sessions.due(&context), [(2, 0)]);
     let answer = sessions.finish(at(1), context, &[(2, read(5, false))], || 0);
-    assert_eq!(answer.included, [false], "nothing to tell after all");
+    assert_eq!(answer.included, [false], "the partition is unchanged");
     let context = goes_on(&mut sessions, 77, 2);
     sessions.changed(&2);
     let answer = sessions.finish(at(1), context, &[(2, read(6, false))], || 0);
@@ -168,7 +168,7 @@ fn full_cache_evicts_only_what_is_stale_or_worth_less() {
     };
     let context = sessions.begin(at(2_000), follower).unwrap();
     let answer = sessions.finish(at(2_000), context, &[(1, read(5, false))], || 3);
-    assert_eq!(answer.session_id, 3, "a follower takes a consumer's place");
+    assert_eq!(answer.session_id, 3, "a follower evicts a consumer");
     let stale = open(&mut sessions, at(200_000), 4, &[1]);
     assert_eq!(stale.session_id, 4, "nobody used the follower's for long");
     assert_eq!(sessions.len(), 1);
@@ -201,7 +201,11 @@ fn sessions_together_name_no_more_partitions_than_there_is_room_for() {
     assert_eq!(open(&mut sessions, at(1_000), 3, &[1]).session_id, 3);
     let more = request(1, 1, &[(4, 0)]);
     let refused = sessions.begin(at(2_000), more).unwrap_err();
-    assert_eq!(refused, SessionError::NotFound, "the client begins anew");
+    assert_eq!(
+        refused,
+        SessionError::NotFound,
+        "the client must send a full fetch"
+    );
     assert_eq!(open(&mut sessions, at(2_000), 4, &[1, 2, 3]).session_id, 4);
     let mut forget = request(4, 1, &[(1, 7)]);
     forget.forgotten = vec![2, 3];

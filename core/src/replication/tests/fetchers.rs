@@ -1,4 +1,4 @@
-//! Fetch requests over many partitions, and proposals to the controller, with the other side played by hand.
+//! Tests of the replica fetcher and of AlterPartition batching, against scripted responses.
 
 use crate::{
     ids::{Epoch, NodeId, Offset, Uuid},
@@ -39,7 +39,7 @@ fn position(offset: Offset) -> FetchPosition {
     }
 }
 
-/// What partitions 0, 1, … would ask.
+/// The readiness of each partition, by index.
 type World = Vec<Readiness>;
 
 fn fetching(offsets: &[Offset]) -> World {
@@ -89,7 +89,7 @@ fn wanted(ask: &FetchAsk) -> Vec<i32> {
         .collect()
 }
 
-/// Opens session 9 over all partitions of the world.
+/// Opens session 9 with all partitions.
 fn opened(world: &World) -> Fetcher {
     let mut fetcher = following(world);
     let ask = fetch(&mut fetcher, 0, world);
@@ -219,7 +219,7 @@ fn question_about_offsets_goes_out_once_and_the_partition_leaves_the_session() {
     world[0] = Readiness::Ask(question);
     fetcher.wake(slot(0));
     let Some(FetcherAsk::Offset(ask)) = poll(&mut fetcher, 1, &world) else {
-        panic!("a question was expected");
+        panic!("expected a ListOffsets request");
     };
     assert_eq!(fetch(&mut fetcher, 1, &world).forgotten, [key(0)]);
     fetcher.wake(slot(0));

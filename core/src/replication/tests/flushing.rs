@@ -1,4 +1,4 @@
-//! Brokers by hand, where a copy counts only when it is synced: how often that is, and what waits for the disk.
+//! Scripted tests of the `durable` policy: how often replicas fsync, and which steps wait for the disk.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +20,10 @@ use crate::{
     time::Instant,
 };
 
-/// The model's controller fences whoever registers, and so leaves the last one in sync.
+/// The model controller fences each broker as it registers, which leaves the last one in the ISR.
 const LEADER: NodeId = NodeId(2);
 const FOLLOWER: NodeId = NodeId(1);
 
-/// A broker and its disk.
 struct Seat {
     broker: Broker,
     disk: Disk,
@@ -67,7 +66,7 @@ impl Seat {
         }
     }
 
-    /// Lets the disk work, one operation after the other; returns what was sent meanwhile.
+    /// Completes all disk operations in order, and returns the broker's output.
     fn work(&mut self) -> Vec<Out> {
         while !self.broker.waiting.is_empty() {
             let waiting = self.broker.waiting.iter().map(|(_, op)| op.id);
@@ -78,7 +77,7 @@ impl Seat {
         std::mem::take(&mut self.broker.out)
     }
 
-    /// Hears that a node leads in the next epoch.
+    /// Assigns a leader for the next epoch.
     fn hear_of(&mut self, controller: &Controller, leader: NodeId) {
         let mut next = controller.partition.clone();
         next.epoch = Epoch(next.epoch.0 + 1);
@@ -87,7 +86,7 @@ impl Seat {
         self.broker.apply(0, &self.disk, &Record::Partition(next));
     }
 
-    /// Returns what the controller was asked to change since this was last looked at.
+    /// Takes the AlterPartition request sent since the last call.
     fn asked(&mut self) -> Option<AlterPartitionAsk> {
         self.work().into_iter().find_map(|out| match out {
             Out::Alter(ask) => Some(ask),
@@ -199,7 +198,7 @@ fn follower_syncs_once_for_all_that_one_fetch_brought() {
             Out::Fetch(LEADER, ask) => Some(ask.clone()),
             _ => None,
         });
-        let ask = ask.expect("a follower that lags asks for more");
+        let ask = ask.expect("a lagging follower fetches again");
         leader.broker.on_fetch(0, &leader.disk, peer, &ask);
         for answer in leader.work() {
             if let Out::Fetched(_, number, answer) = answer {
@@ -246,7 +245,7 @@ fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
     leader.hear_of(&controller, FOLLOWER);
     let (now, planted) = (Instant::ORIGIN, PlantedSet::NONE);
     let Readiness::Fetch(sent) = leader.broker.partition().readiness(now, planted) else {
-        panic!("a follower asks for records");
+        panic!("a follower fetches");
     };
     let answer = FetchedPartition {
         diverging: Some(EpochEnd {
@@ -259,7 +258,7 @@ fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
     broker.step(0, |partitions, context, slot| {
         partitions.with(context, slot, |partition, log, effects| {
             partition.on_fetched(log, &sent, &answer, effects);
-            assert_eq!(partition.recovery_point(), 0, "it is to be cut to here");
+            assert_eq!(partition.recovery_point(), 0, "the truncation offset");
             partition.close(log, effects);
         });
     });
@@ -273,7 +272,7 @@ fn log_that_closes_before_it_is_cut_vouches_for_its_whole_end() {
 #[test]
 fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
     let mut controller = Controller::new(&REPLICAS[..2], 1);
-    // The log that was synced up to here is gone.
+    // The log is missing although it has a flushed offset.
     let marks = Marks {
         synced: 5,
         ..Marks::default()
@@ -284,9 +283,9 @@ fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
     assert!(matches!(state, PartitionState::Offline(_)), "{state:?}");
     controller.partition.isr = vec![LEADER, FOLLOWER];
     leader.hear_of(&controller, LEADER);
-    let asked = leader.asked().expect("the controller is asked");
+    let asked = leader.asked().expect("AlterPartition is sent");
     assert_eq!(members(&asked), [FOLLOWER]);
-    // Refused, since the other one is fenced; and the partition has changed with that.
+    // The controller rejects the change because the other replica is fenced, and bumps the partition epoch.
     let proposal = &asked.alterations[0].proposal;
     let refusal = PartitionAltered {
         partition: asked.alterations[0].partition,
@@ -305,14 +304,14 @@ fn leader_that_cannot_serve_its_log_hands_over_to_who_is_in_sync() {
         leader
             .broker
             .apply(1, &leader.disk, &Record::Partition(refused.clone()));
-        assert_eq!(leader.asked(), None, "it was asked a moment ago");
+        assert_eq!(leader.asked(), None, "the backoff has not ended");
     }
-    let again = leader.broker.deadline().expect("it is asked again");
+    let again = leader.broker.deadline().expect("the request is retried");
     assert_eq!(again, Instant::ORIGIN.plus_millis(100));
     leader.broker.on_timeout(100, &leader.disk);
     let asked = leader.asked().expect("somebody may be there by now");
     assert_eq!(members(&asked), [FOLLOWER]);
-    assert_eq!(leader.broker.deadline(), None, "the answer will tell");
+    assert_eq!(leader.broker.deadline(), None, "awaits the response");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! One leadership, its fetches and answers given by hand.
+//! Tests of ISR changes and the high watermark, with scripted fetches and controller responses.
 
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -52,7 +52,7 @@ fn fetch(node: i32, fetch_offset: Offset) -> FollowerFetch {
     }
 }
 
-/// Takes a fetch; returns what it leads to.
+/// Applies a fetch and returns the resulting proposal.
 fn fetched(
     leader: &mut Leadership,
     fetch: &FollowerFetch,

@@ -1,4 +1,4 @@
-//! Replication's machines together: a cluster of three in virtual time, and parts of it by hand.
+//! Replication tests: a simulated three-broker cluster, and scripted tests of its parts.
 
 mod check;
 mod cluster;

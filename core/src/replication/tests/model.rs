@@ -1,4 +1,4 @@
-//! A controller that cannot fail: one partition, its brokers, and the metadata log that everybody reads at their own pace.
+//! A fault-free model controller for one partition. Each broker reads its metadata log at its own pace.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,6 @@ use crate::{
 
 use super::node::KEY;
 
-/// One record of the metadata log.
 #[derive(Clone, Debug)]
 pub(super) enum Record {
     Partition(Assigned),
@@ -46,7 +45,6 @@ pub(super) struct Controller {
     min_isr: usize,
 }
 
-/// How long a broker may be silent.
 const SESSION_MS: u64 = 1_200;
 
 impl Controller {
@@ -71,7 +69,7 @@ impl Controller {
         &self.replicas
     }
 
-    /// A broker has started: its earlier incarnation is over. Returns the new epoch, and where in the log it stands.
+    /// Registers a new incarnation. Returns its broker epoch and its position in the metadata log.
     pub(super) fn register(&mut self, node: NodeId, now: u64) -> (i64, usize) {
         let epoch = i64::try_from(self.log.len()).unwrap();
         self.members.insert(
@@ -91,7 +89,7 @@ impl Controller {
         (epoch, self.log.len())
     }
 
-    /// A broker is alive; one that has caught up with its registration may serve.
+    /// Renews a session, and unfences a broker that has applied its own registration.
     pub(super) fn heartbeat(&mut self, node: NodeId, epoch: i64, applied: usize, now: u64) {
         let Some(member) = self.members.get_mut(&node) else {
             return;
@@ -111,7 +109,7 @@ impl Controller {
         }
     }
 
-    /// Fences whoever was silent for too long.
+    /// Fences the brokers whose sessions have expired.
     pub(super) fn check_sessions(&mut self, now: u64) {
         for node in self.replicas.clone() {
             let late = |member: &Member| member.is_active && member.heard + SESSION_MS < now;
@@ -177,7 +175,7 @@ impl Controller {
         if let Some(next) = in_sync {
             self.commit(isr, Some(Some(next)));
         } else if let Some(next) = eligible {
-            // The members of the old ISR are as good as it is, until the new leader commits without them.
+            // The old ISR's members stay electable until the new leader commits without them.
             self.commit(vec![next], Some(Some(next)));
         }
     }
@@ -199,7 +197,7 @@ impl Controller {
         self.log.push(Record::Partition(self.partition.clone()));
     }
 
-    /// Answers an AlterPartition request as Kafka's controller does.
+    /// Handles an AlterPartition request like Kafka's controller.
     pub(super) fn alter(
         &mut self,
         from: NodeId,

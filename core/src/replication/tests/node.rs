@@ -1,5 +1,4 @@
-//! One broker of the model cluster: the real table of partitions with one partition, its fetchers, its fetch sessions and
-//! its proposals, on a model disk.
+//! A test broker: the real partition table, fetchers, fetch sessions and ISR proposals for one partition, on a model disk.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -69,7 +68,7 @@ pub(super) fn settings(rule: FlushRule) -> Arc<TopicSettings> {
     })
 }
 
-/// What a broker has on disk beside its logs.
+/// The contents of a broker's checkpoint files.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Marks {
     pub(super) recovery_point: Offset,
@@ -78,7 +77,7 @@ pub(super) struct Marks {
     pub(super) high_watermark: Offset,
 }
 
-/// A batch as it lies on a disk.
+/// A batch on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Stored {
     pub(super) base: Offset,
@@ -87,7 +86,7 @@ pub(super) struct Stored {
     pub(super) crc: u32,
 }
 
-/// Reads what a disk holds from the log start on, up to the first gap: files of a log are written, and removed, in any order.
+/// Reads the batches from the log start to the first gap. Segments may be written and deleted in any order.
 pub(super) fn content(disk: &Disk, log_start: Offset) -> Vec<Stored> {
     let mut stored: Vec<Stored> = Vec::new();
     for (file, bytes) in disk.files(&dir()) {
@@ -115,28 +114,28 @@ pub(super) fn content(disk: &Disk, log_start: Offset) -> Vec<Stored> {
     stored
 }
 
-/// What a broker sends, and what its clients and observers are told.
+/// A broker's outgoing messages and notifications.
 #[derive(Clone, Debug)]
 pub(super) enum Out {
     Fetch(NodeId, FetchAsk),
     Offset(NodeId, OffsetAsk),
     Fetched(Peer, u64, FetchAnswer),
     Alter(AlterPartitionAsk),
-    /// The recovery point is to be lowered; then the log may be cut.
+    /// Lower the recovery point, then truncate.
     Lower,
-    /// The log start is to be written down.
+    /// Checkpoint the log start offset.
     KeepStart,
-    /// The high watermark is.
+    /// Checkpoint the high watermark.
     KeepWatermark,
     Acknowledged(AckToken, Result<Acknowledged, AppendFailure>),
-    /// Something that the invariants are about has moved.
+    /// The checked state has changed.
     Moved,
     Storage {
         is_sync: bool,
     },
 }
 
-/// Who is to be answered: a broker in one incarnation.
+/// The broker incarnation that receives a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Peer {
     pub(super) node: NodeId,
@@ -152,7 +151,7 @@ pub(super) struct Broker {
     pub(super) slot: SlotId,
     pub(super) applied: usize,
     pub(super) out: Vec<Out>,
-    /// The last things that happened here, for the report of a violation.
+    /// Recent events, for violation reports.
     pub(super) trail: VecDeque<String>,
     pub(super) storage: StorageQueue,
     pub(super) waiting: Vec<(u64, StorageOp)>,
@@ -164,7 +163,7 @@ pub(super) struct Broker {
     pub(super) draws: Draw,
     pub(super) replicas: Vec<NodeId>,
     pub(super) planted: PlantedSet,
-    /// The log has begun anew, and the disk does not say so yet.
+    /// The log has a new start that is not checkpointed yet.
     pub(super) keeps_start: bool,
 }
 
@@ -186,7 +185,7 @@ pub(super) fn now(ms: u64) -> Now {
 }
 
 impl Broker {
-    /// Starts with what the metadata log says up to this broker's own registration.
+    /// Starts with the metadata up to this broker's own registration.
     pub(super) fn new(birth: &Birth, log: &[Record], replicas: &[NodeId]) -> Self {
         let mut partitions = Partitions::new(FLUSHER);
         partitions.configure(config());
@@ -288,7 +287,7 @@ impl Broker {
         step(&mut self.partitions, &mut context, self.slot)
     }
 
-    /// Does all that is due, until nothing is left.
+    /// Runs the broker until it is idle.
     pub(super) fn turn(&mut self, ms: u64, disk: &Disk) {
         loop {
             let mut is_busy = false;
@@ -368,7 +367,7 @@ impl Broker {
                 self.serve_again(ms, disk);
             }
             Outcome::SyncFailed(path, fault) => panic!("{path}: {fault}"),
-            Outcome::Foreign(_, folder) => panic!("nobody else had this name: {folder:?}"),
+            Outcome::Foreign(_, folder) => panic!("unexpected foreign directory: {folder:?}"),
             Outcome::Lookup(..)
             | Outcome::Opened(_)
             | Outcome::Closed(_)
@@ -553,7 +552,7 @@ impl Broker {
             let file = self.waiting[at].1.op.file();
             let closes = matches!(self.waiting[at].1.op, FileOp::Close { .. });
             let is_older = |op: &FileOp| match op {
-                // A driver keeps what it is about to sync.
+                // A driver keeps a file open until its fsync is done.
                 FileOp::Sync { files, .. } => {
                     closes && files.iter().any(|target| Some(target.file) == file)
                 }

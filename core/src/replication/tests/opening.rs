@@ -1,4 +1,4 @@
-//! Which logs are opened though nobody uses them.
+//! Tests of which logs open without a request.
 
 use super::node::{KEY, name, now, settings};
 use crate::{
@@ -26,7 +26,7 @@ fn led_by(leader: Option<NodeId>, epoch: i32) -> LeaderAssignment {
     }
 }
 
-/// A table with one partition, as a broker begins with it that stopped cleanly.
+/// Creates a table with one partition, as after a clean shutdown.
 fn with_one(leader: Option<NodeId>) -> (Partitions, SlotId) {
     let mut partitions = Partitions::new(Owner(2));
     let new = NewPartition {
@@ -75,7 +75,7 @@ fn follower_opens_its_log_at_once() {
 #[test]
 fn follower_of_a_leader_that_is_elected_later_opens_its_log_then() {
     let (mut partitions, slot) = with_one(None);
-    assert!(!wants_open(&mut partitions, slot), "there is nobody to ask");
+    assert!(!wants_open(&mut partitions, slot), "there is no leader");
     assign(&mut partitions, slot, led_by(Some(OTHER), 4));
     assert!(wants_open(&mut partitions, slot));
 }

@@ -1,4 +1,4 @@
-//! What a broker of the model cluster answers to those that follow it.
+//! The test broker's handlers for follower requests.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ pub(super) struct Serving {
     number: u64,
     context: FetchContext<TopicIdPartition, FetchWant>,
     pub(super) deadline: Instant,
-    /// What it says of its sender was noted: once, when it came.
+    /// The follower's progress was recorded, which happens once per request.
     is_noted: bool,
     reading: Option<(ReadId, FetchedPartition)>,
 }
@@ -67,7 +67,7 @@ impl Broker {
         self.turn(ms, disk);
     }
 
-    /// Looks at all requests that wait: something about the partition is new.
+    /// Rechecks all delayed fetches after the partition changed.
     pub(super) fn serve_again(&mut self, ms: u64, disk: &Disk) {
         self.sessions.changed(&KEY);
         self.serve_waiting(ms, disk);
@@ -122,7 +122,7 @@ impl Broker {
         self.answer_or_wait(ms, serving, Some(answer));
     }
 
-    /// Decides on a fetch; with a limit, it is to be read up to there.
+    /// Validates a fetch and returns its read limit, if it may read.
     fn grant(
         &mut self,
         ms: u64,

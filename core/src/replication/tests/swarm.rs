@@ -1,4 +1,4 @@
-//! Many seeds of a troubled cluster; and one bug after the other, each of which a check must see.
+//! Runs many seeds with faults, and verifies that a check detects each planted bug.
 
 use crate::{planted::PlantedSet, replication::FlushRule};
 
@@ -60,7 +60,7 @@ mod planted {
     use super::*;
     use crate::planted::Planted;
 
-    /// Runs seeds with a bug until a check that names it sees it.
+    /// Runs seeds with a planted bug until one of the named checks fails.
     fn seen(bug: Planted, names: &[&str], seeds: impl Iterator<Item = u64>) {
         let mut others = Vec::new();
         for seed in seeds {
