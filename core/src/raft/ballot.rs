@@ -1,64 +1,67 @@
-//! The election state in memory, and its replacement on disk.
+//! Owns the election state (epoch, leader and vote) and persists it to `quorum-state`.
 
 use bytes::Bytes;
 
+use crate::ids::{Epoch, NodeId};
 use crate::storage::{AtomicFile, Completion, FilePath, OpId, Owner, StorageFault, StorageQueue};
 
-use super::{quorum_state::ElectionState, voters::ReplicaKey};
+use super::{
+    PeerReply, PeerTicket, outbox::Outbox, quorum_state::ElectionState, voters::ReplicaKey,
+};
 
-/// What was decided about elections, what of it is durable, and what is on its way.
+/// The latest and the durable election state.
 ///
-/// Decisions rest on [`Ballot::latest`], so that a vote on its way to the disk cannot be given again; promises rest on
-/// [`Ballot::durable`] alone.
+/// Decisions use [`Ballot::latest`], so a vote that is still being written cannot be granted twice. Guarantees to peers use only
+/// [`Ballot::durable`].
 #[derive(Debug, Default)]
 pub(super) struct Ballot {
     durable: ElectionState,
     latest: ElectionState,
     saving: Option<(ElectionState, AtomicFile)>,
+    /// The latest epoch whose leader is known to have resigned.
+    ended: Option<Epoch>,
+    /// Vote responses that wait for their vote to be durable.
+    delayed: Vec<(ElectionState, PeerTicket, PeerReply)>,
 }
 
 impl Ballot {
-    /// Takes what was read from the file. A process that was killed may have left it in the page cache alone, so nothing rests
-    /// on it before it was written anew: [`Ballot::keep`].
+    /// Loads the state from the file. A killed process may have left it only in the page cache, so it is not durable until
+    /// [`Ballot::keep`] has rewritten it.
     pub(super) const fn restore(&mut self, state: ElectionState) {
         self.latest = state;
     }
 
-    /// Makes durable what was decided last, unless that is under way.
+    /// Persists the latest state unless a write is in flight.
     pub(super) fn keep(&mut self, storage: &mut StorageQueue, owner: Owner, path: FilePath) {
         if self.saving.is_none() {
             self.save(storage, owner, path, false);
         }
     }
 
-    /// Returns the state that survives any crash.
     pub(super) const fn durable(&self) -> &ElectionState {
         &self.durable
     }
 
-    /// Returns the state that was decided last.
     pub(super) const fn latest(&self) -> &ElectionState {
         &self.latest
     }
 
-    /// Returns whether all that was decided is durable.
     pub(super) fn is_durable(&self) -> bool {
         self.durable == self.latest
     }
 
-    /// Returns whether a vote is durable, or can no longer be given to anybody else.
+    /// Returns whether a vote, or a later epoch, is durable.
     pub(super) fn holds(&self, vote: &ElectionState) -> bool {
         self.durable.epoch > vote.epoch
             || (self.durable.epoch == vote.epoch && self.durable.voted == vote.voted)
     }
 
-    /// Returns whether this replica has given itself its vote of its present epoch, durably.
+    /// Returns whether this replica's vote for itself in the current epoch is durable.
     pub(super) fn has_own_vote(&self, local: ReplicaKey) -> bool {
         self.durable.epoch == self.latest.epoch && self.durable.voted == Some(local)
     }
 
-    /// Decides a state and makes it durable, in one step where the folder `is_new`: a crash may then leave a torn file. The
-    /// epoch never falls, a vote is never changed within its epoch, and an epoch has one leader.
+    /// Sets the state and persists it. If the directory `is_new` the file is written in place, so a crash may tear it.
     pub(super) fn decide(
         &mut self,
         storage: &mut StorageQueue,
@@ -71,10 +74,10 @@ impl Ballot {
             && last.leader.is_none_or(|leader| next.leader == Some(leader));
         assert!(
             next.epoch > last.epoch || (next.epoch == last.epoch && is_kept),
-            "an epoch falls, or its vote or its leader is changed"
+            "the epoch decreased, or its vote or leader changed"
         );
         self.latest = next;
-        // A state that is overtaken before it was saved need not be.
+        // Intermediate states are never written.
         if self.saving.is_none() {
             self.save(storage, owner, path, is_new);
         }
@@ -92,14 +95,13 @@ impl Ballot {
         }
     }
 
-    /// Returns whether a completion belongs to the saving.
     pub(super) fn awaits(&self, id: OpId) -> bool {
         self.saving
             .as_ref()
             .is_some_and(|(_, file)| file.awaits(id))
     }
 
-    /// Takes a completion of the saving; true once a new state is durable.
+    /// Returns true once a new state is durable.
     pub(super) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
@@ -117,13 +119,38 @@ impl Ballot {
         self.save(storage, owner, path, false);
         Ok(true)
     }
+
+    pub(super) fn end_epoch(&mut self, epoch: Epoch) {
+        assert_eq!(epoch, self.latest.epoch, "only the current epoch can end");
+        self.ended = Some(epoch);
+    }
+
+    /// Returns whether `leader` can still be leading the current epoch.
+    pub(super) fn accepts_leader(&self, leader: NodeId) -> bool {
+        self.ended != Some(self.latest.epoch) && self.latest.leader.is_none_or(|id| id == leader)
+    }
+
+    pub(super) fn delay(&mut self, vote: ElectionState, ticket: PeerTicket, reply: PeerReply) {
+        self.delayed.push((vote, ticket, reply));
+    }
+
+    /// Sends the delayed responses whose votes are durable.
+    pub(super) fn release(&mut self, outbox: &mut Outbox) {
+        for (vote, ticket, reply) in std::mem::take(&mut self.delayed) {
+            if self.holds(&vote) {
+                outbox.respond(ticket, reply);
+            } else {
+                self.delay(vote, ticket, reply);
+            }
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::{
-        ids::{Epoch, NodeId, Uuid},
+        ids::Uuid,
         storage::{FileOp, LogDirId, OpResult},
     };
 
@@ -141,7 +168,7 @@ mod tests {
         };
         let mut ballot = Ballot::default();
         ballot.restore(vote);
-        assert_eq!(*ballot.latest(), vote, "nobody else gets it");
+        assert_eq!(*ballot.latest(), vote, "the vote cannot be granted again");
         assert!(!ballot.holds(&vote), "a power loss may take it back");
         let mut storage = StorageQueue::default();
         let path = FilePath::root(LogDirId(0)).join("quorum-state");

@@ -1,15 +1,14 @@
-//! The calls that this replica waits for: at most one to each peer, each with its deadline.
+//! Tracks in-flight requests, at most one per peer, with their timeouts and retry backoffs.
 //!
-//! A reply counts only for the call that is open under its number. Whatever ends a role forgets its calls, so a late, repeated
-//! or lost reply finds nothing to answer.
+//! A response is accepted only while its request id is in flight. A role change clears all requests, so late and duplicate
+//! responses are ignored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::{ids::NodeId, time::Instant};
 
-use super::messages::CallId;
+use super::messages::{CallId, PeerRequest};
 
-/// What a call asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CallKind {
     Vote,
@@ -19,7 +18,6 @@ pub(super) enum CallKind {
     FetchSnapshot,
 }
 
-/// A call without a reply yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Call {
     pub(super) to: NodeId,
@@ -27,32 +25,51 @@ pub(super) struct Call {
     due: Instant,
 }
 
-/// The open calls, and the peers that are left in peace for a while.
 #[derive(Debug)]
 pub(super) struct Calls {
     next: u64,
     open: BTreeMap<CallId, Call>,
     quiet_until: BTreeMap<NodeId, Instant>,
+    unsent: VecDeque<(NodeId, CallId, PeerRequest)>,
+    /// The round-robin index of leader discovery, which outlives role changes.
+    next_peer: usize,
 }
 
 impl Calls {
-    /// Begins to count at a drawn number.
     pub(super) const fn new(first: u64) -> Self {
         Self {
             next: first,
             open: BTreeMap::new(),
             quiet_until: BTreeMap::new(),
+            unsent: VecDeque::new(),
+            next_peer: 0,
         }
     }
 
-    /// Returns whether a peer may be called now.
+    pub(super) fn send(&mut self, to: NodeId, kind: CallKind, due: Instant, request: PeerRequest) {
+        let id = self.open(to, kind, due);
+        self.unsent.push_back((to, id, request));
+    }
+
+    pub(super) fn poll_send(&mut self) -> Option<(NodeId, CallId, PeerRequest)> {
+        self.unsent.pop_front()
+    }
+
+    /// Picks the next peer in round-robin order, once it is ready for a request.
+    pub(super) fn next_peer(&mut self, peers: &[NodeId], now: Instant) -> Option<NodeId> {
+        let index = self.next_peer.checked_rem(peers.len())?;
+        self.may_call(peers[index], now).then(|| {
+            self.next_peer = index + 1;
+            peers[index]
+        })
+    }
+
     pub(super) fn may_call(&self, to: NodeId, now: Instant) -> bool {
         self.open.values().all(|call| call.to != to)
             && self.quiet_until.get(&to).is_none_or(|until| now >= *until)
     }
 
-    /// Notes a call; it is given up at `due`.
-    pub(super) fn open(&mut self, to: NodeId, kind: CallKind, due: Instant) -> CallId {
+    fn open(&mut self, to: NodeId, kind: CallKind, due: Instant) -> CallId {
         let id = CallId(self.next);
         self.next = self.next.wrapping_add(1);
         self.quiet_until.remove(&to);
@@ -60,14 +77,12 @@ impl Calls {
         id
     }
 
-    /// Ends a call that a reply from `from` answers.
     pub(super) fn close(&mut self, from: NodeId, id: CallId) -> Option<Call> {
         let call = self.open.get(&id).filter(|call| call.to == from).copied()?;
         self.open.remove(&id);
         Some(call)
     }
 
-    /// Ends the calls that waited long enough.
     pub(super) fn expire(&mut self, now: Instant) -> Vec<Call> {
         self.open
             .extract_if(.., |_, call| call.due <= now)
@@ -75,29 +90,25 @@ impl Calls {
             .collect()
     }
 
-    /// Leaves a peer in peace until then.
     pub(super) fn quiet(&mut self, peer: NodeId, until: Instant) {
         self.quiet_until.insert(peer, until);
     }
 
-    /// Forgets every call: none of their replies counts any more.
     pub(super) fn forget(&mut self) {
         self.open.clear();
         self.quiet_until.clear();
     }
 
-    /// Returns whether any call waits for a reply.
     pub(super) fn is_waiting(&self) -> bool {
         !self.open.is_empty()
     }
 
-    /// Returns when a call is given up, or a peer may be called again.
+    /// Returns the next request timeout or end of a backoff.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let calls = self.open.values().map(|call| call.due);
         calls.chain(self.quiet_until.values().copied()).min()
     }
 
-    /// Lets go of pauses that are over.
     pub(super) fn wake(&mut self, now: Instant) {
         self.quiet_until.retain(|_, until| *until > now);
     }

@@ -1,4 +1,4 @@
-//! Appending, committing, and the snapshots that follow from it.
+//! Appends and commits entries, and triggers snapshots and log cleanup.
 
 use bytes::Bytes;
 
@@ -17,8 +17,7 @@ use super::{
 };
 
 impl Raft {
-    /// Appends records as one batch, all or nothing; returns the offsets of the first and the last.
-    /// [`RaftEvent::Committed`] says when they count.
+    /// Appends records as one atomic batch, and returns its first and last offset. [`RaftEvent::Committed`] reports the commit.
     ///
     /// # Errors
     /// Nothing was appended, for the reason given.
@@ -45,33 +44,32 @@ impl Raft {
 
     const fn not_leader(&self) -> AppendError {
         AppendError::NotLeader {
-            epoch: self.epoch,
+            epoch: self.epoch(),
             leader: self.leader_id(),
         }
     }
 
-    /// Appends one batch at the log's end.
     pub(super) fn append_content(
         &mut self,
         cx: &mut RaftContext<'_>,
         content: Content,
     ) -> Result<(Offset, Offset), Refusal> {
-        // A wall clock before 1970 is a number that records cannot carry.
+        // Records cannot carry a timestamp before 1970.
         let now = Timestamp::from_millis(cx.now.wall.as_millis().max(0));
-        let (entry, batch) = Entry::build(self.log.end(), self.epoch, now, content)?;
+        let (entry, batch) = Entry::build(self.log.end(), self.epoch(), now, content)?;
         self.log
-            .append(cx, &batch, self.epoch)
+            .append(cx, &batch, self.epoch())
             .map_err(|error| Refusal::Append { error })?;
         let offsets = (entry.base_offset, entry.next_offset - 1);
-        self.uncommitted.push_back(entry);
-        // Entries appended in one turn share one sync: the first to be written would otherwise take it for itself.
+        self.commits.append(entry);
+        // Entries appended in one turn share one fsync, which would otherwise start after the first write.
         self.log.flush_together();
         Ok(offsets)
     }
 
-    /// Counts this replica's own copy. Only what is synced counts: a copy in memory is gone with the power.
+    /// Counts the leader's own log towards the majority, up to its flushed offset.
     pub(super) fn count_own_copy(&mut self, cx: &mut RaftContext<'_>) {
-        if self.founding.is_some() {
+        if self.bootstrap.is_active() {
             return;
         }
         let durable_end = if cx.planted.has(Planted::B33) {
@@ -80,60 +78,51 @@ impl Raft {
             self.log.flushed_end()
         };
         if let Role::Leader(leader) = &mut self.role {
-            leader.on_durable(&self.voters, self.local.key, durable_end);
+            leader.on_durable(self.membership.voters(), self.local.key, durable_end);
             self.commit_by_majority(cx);
         }
     }
 
-    /// Moves the high watermark and says what is committed by that.
+    /// Advances the high watermark and emits the newly committed entries.
     pub(super) fn advance(&mut self, cx: &mut RaftContext<'_>, committed: Option<Offset>) {
-        let Some(committed) = committed.filter(|end| *end > self.high_watermark) else {
+        let Some(committed) = committed.filter(|end| *end > self.high_watermark()) else {
             return;
         };
         assert!(
             committed <= self.log.end(),
             "the high watermark passes the log end"
         );
-        let before = self.high_watermark;
-        while let Some(entry) = self
-            .uncommitted
-            .pop_front_if(|entry| entry.next_offset <= committed)
-        {
-            assert!(
-                entry.next_offset > self.high_watermark,
-                "a committed entry is committed again"
-            );
-            // Entries are committed as a whole.
-            self.high_watermark = entry.next_offset;
+        let before = self.high_watermark();
+        while let Some(entry) = self.commits.commit_next(committed) {
             self.commit(entry);
         }
-        if self.high_watermark == before {
+        if self.high_watermark() == before {
             return;
         }
         // The slower voters have yet to fetch what was just committed.
         self.log.evict_below(before);
-        let has_begun = matches!(&self.role, Role::Leader(leader) if leader.has_begun);
-        if has_begun && self.high_watermark >= self.announce_from && self.announced.is_none() {
+        if matches!(&self.role, Role::Leader(leader) if leader.should_announce(self.high_watermark()))
+        {
             self.announce();
         }
         self.maybe_ask_for_snapshot(cx);
         self.wake_parked(cx);
     }
 
-    /// Tells the host that it leads.
+    /// Notifies the host that this replica is the leader.
     pub(super) fn announce(&mut self) {
-        self.announced = Some(self.epoch);
-        self.events
-            .push_back(RaftEvent::BecameLeader { epoch: self.epoch });
+        let epoch = self.epoch();
+        if let Role::Leader(leader) = &mut self.role {
+            leader.announce(epoch);
+            self.outbox.emit(RaftEvent::BecameLeader { epoch });
+        }
     }
 
     fn commit(&mut self, entry: Entry) {
         self.snapshots.committed(entry.bytes);
-        self.last_committed = (entry.epoch, entry.timestamp);
         match entry.content {
             Content::Data(records) => {
-                self.has_committed_data = true;
-                self.events.push_back(RaftEvent::Committed {
+                self.outbox.emit(RaftEvent::Committed {
                     base_offset: entry.base_offset,
                     epoch: entry.epoch,
                     records,
@@ -142,41 +131,42 @@ impl Raft {
             Content::Control(records) => {
                 for record in records {
                     if let ControlRecord::Voters(voters) = record {
-                        self.committed_voters = Some(voters);
+                        self.membership.commit(voters);
                     }
                 }
             }
         }
     }
 
-    /// Asks the host for a snapshot when enough was committed since the last.
     pub(super) fn maybe_ask_for_snapshot(&mut self, cx: &RaftContext<'_>) {
         let now = cx.now.instant;
-        let Some(voters) = &self.committed_voters else {
+        let Some(voters) = self.membership.committed() else {
             return;
         };
-        if self.is_closing || self.is_busy() || !self.snapshots.is_due(&self.config, now) {
+        if self.lifecycle.is_closing()
+            || self.is_busy()
+            || !self.snapshots.is_due(&self.config, now)
+        {
             return;
         }
-        let (epoch, timestamp) = self.last_committed;
-        let end_offset = self.high_watermark;
+        let (epoch, timestamp) = self.commits.last_committed();
+        let end_offset = self.high_watermark();
         let requested = Requested {
             id: SnapshotId { end_offset, epoch },
             timestamp,
             voters: voters.clone(),
         };
         self.snapshots.request(now, requested);
-        self.events
-            .push_back(RaftEvent::SnapshotNeeded { at: end_offset });
+        self.outbox
+            .emit(RaftEvent::SnapshotNeeded { at: end_offset });
     }
 
     /// Makes later snapshots hold their end offset, which feature level 5 permits.
     pub(crate) const fn store_snapshot_offsets(&mut self) {
-        self.snapshots.stores_end_offset = true;
+        self.snapshots.store_end_offsets();
     }
 
-    /// Takes the host's state as it was at the point of [`RaftEvent::SnapshotNeeded`]. Without such a point, or for another
-    /// one, nothing happens.
+    /// Writes the host's state as of [`RaftEvent::SnapshotNeeded`]. Does nothing unless a snapshot at `at` was requested.
     pub fn write_snapshot(&mut self, cx: &mut RaftContext<'_>, at: Offset, records: Vec<Bytes>) {
         if !matches!(self.phase, Phase::Running) {
             return;
@@ -190,13 +180,16 @@ impl Raft {
             records,
         };
         let now = Timestamp::from_millis(cx.now.wall.as_millis().max(0));
-        match snapshot.encode_with(asked.id, now, self.snapshots.stores_end_offset) {
-            Ok(content) => self.snapshots.write(cx.storage, &asked, content),
+        match snapshot.encode_with(asked.id, now, self.snapshots.stores_end_offset()) {
+            Ok(content) => {
+                let last = (asked.id, asked.timestamp);
+                self.snapshots.write(cx.storage, last, content);
+            }
             Err(error) => self.fail(&Refusal::Build(error)),
         }
     }
 
-    /// Takes a completion of the writing of a snapshot. The log start moves only once the snapshot is durable.
+    /// The log start offset advances only once the snapshot is durable.
     pub(super) fn on_snapshot_written(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -214,27 +207,27 @@ impl Raft {
         Ok(())
     }
 
-    /// Lets go of old snapshots and of the log before the oldest that stays.
+    /// Applies retention to snapshots, and deletes the log below the oldest retained one.
     pub(super) fn clean(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let now = (cx.now.instant, cx.now.wall);
         let log_bytes = self.log.size_bytes();
         if let Some(start) = self.snapshots.clean(&self.config, now, log_bytes) {
             assert!(
-                start <= self.high_watermark,
+                start <= self.high_watermark(),
                 "a snapshot ends past the high watermark"
             );
-            self.wanted_start = start;
+            self.snapshots.retain_from(start);
         }
         self.maybe_move_start(cx)
     }
 
-    /// Moves the log start where it should be, once what stays of the log is more than a name: the segment behind the start
-    /// must be durable before those in front of it go, or a power loss could leave no segment and no offset to go on from.
+    /// Advances the log start offset. The first remaining segment must be durable before earlier ones are deleted, or a power loss
+    /// could leave no segment to recover the offset from.
     pub(super) fn maybe_move_start(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let start = if cx.planted.has(Planted::B36) {
-            self.high_watermark
+            self.high_watermark()
         } else {
-            self.wanted_start
+            self.snapshots.target_log_start()
         };
         let stays = self.log.flushed_end() > start || self.log.end() == start;
         if start > self.log.start() && stays && !self.is_busy() {

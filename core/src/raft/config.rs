@@ -1,65 +1,62 @@
-//! What the quorum's replica is told once, at its start.
+//! Defines the settings and identity of a quorum replica.
 
 use bytes::Bytes;
 
 use crate::{
+    ids::NodeId,
     planted::PlantedSet,
     storage::{LogDirId, Owner, StorageQueue},
     time::Now,
 };
 
-use super::voters::{ReplicaKey, VoterSet};
+use super::voters::{Endpoint, ReplicaKey, VoterSet};
 
-/// What every call that may do something needs: the time, and where to submit file operations.
+/// The current time and the storage queue, passed to every method that may do I/O.
 #[derive(Debug)]
 pub struct RaftContext<'a> {
-    /// Both clocks.
+    /// The monotonic and the wall clock.
     pub now: Now,
-    /// File operations on their way out.
+    /// The queue for file operations.
     pub storage: &'a mut StorageQueue,
     /// Historical bugs switched on; always none in a release.
     pub planted: PlantedSet,
 }
 
-/// Who this replica is. All of it must be durable (`meta.properties`) before the replica starts: a vote is bound to it. A
-/// voter that is alone may start with an identity that is [new](RaftConfig::is_new_identity).
+/// The identity of this replica. Votes are bound to it, so it must be durable (`meta.properties`) before the replica starts. Only
+/// a sole voter may start with a [new](RaftConfig::is_new_identity) identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LocalReplica {
     /// The node and its metadata directory.
     pub key: ReplicaKey,
     /// Where that directory is (`metadata.log.dir`).
     pub log_dir: LogDirId,
-    /// Who gets the completions of this machine's file operations; it hands them to
+    /// The owner of this replica's file operations. The host routes its completions to
     /// [`Raft::on_completion`](super::Raft::on_completion).
     pub owner: Owner,
 }
 
-/// Looks at a metadata record found on disk before this replica takes part in an election; an error says in words why
-/// the record belongs to another cluster than the one named first.
+/// Validates a metadata record; those on disk are checked before any election. The error explains why the record does not belong
+/// to `cluster_id`.
 pub type RecordCheck = fn(cluster_id: &str, record: &[u8]) -> Result<(), String>;
 
 /// The settings, by Kafka's names where it has them.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
-    /// The cluster that the log must belong to; none while this node belongs to no cluster yet: [`Raft::join_cluster`]
-    /// tells it when the committed records do.
-    ///
-    /// [`Raft::join_cluster`]: super::Raft::join_cluster
+    /// The cluster that the log must belong to. A new node has `None` until [`Raft::join_cluster`](super::Raft::join_cluster).
     pub cluster_id: Option<String>,
     /// Seeds the draws of election timeouts; no two nodes may share it.
     pub seed: [u8; 32],
-    /// Refuses a log that belongs to another cluster.
+    /// Rejects a log that belongs to another cluster.
     pub check_record: RecordCheck,
-    /// `controller.quorum.voters`: who votes until the log says it.
+    /// `controller.quorum.voters`: the voter set until the log contains one.
     pub voters: VoterSet,
-    /// The first metadata records of a new cluster, committed by its first leader. Without any, the host that founds a cluster
-    /// alone leads at once and appends them itself.
+    /// The first metadata records of a new cluster, committed by its first leader. If empty, a sole voter becomes leader
+    /// immediately and its host appends them.
     pub bootstrap_records: Vec<Bytes>,
-    /// The replica's identity was drawn in this start and is written nowhere yet: a voter that is alone asks for that with
-    /// [`RaftEvent::Founding`](super::RaftEvent::Founding), and refuses a folder that is another's.
+    /// The identity was generated in this start and is not on disk yet. A sole voter requests the write with
+    /// [`RaftEvent::Founding`](super::RaftEvent::Founding), and rejects a directory that was already in use.
     pub is_new_identity: bool,
-    /// The synced mark of the metadata log in `recovery-point-offset-checkpoint`, 0 when it has none: damage below it is
-    /// never taken for a torn tail.
+    /// The metadata log's entry in `recovery-point-offset-checkpoint`, or 0. Corruption below it is never treated as a torn tail.
     pub recovery_point: i64,
     /// The clean-shutdown marker was found: the log ends at its recovery point.
     pub clean: bool,
@@ -79,12 +76,12 @@ pub struct RaftConfig {
     pub election_timeout_ms: u64,
     /// `controller.quorum.election.backoff.max.ms`: the longest pause after a lost election.
     pub election_backoff_max_ms: u64,
-    /// `controller.quorum.fetch.timeout.ms`: how long a follower goes on without a fetch that its leader answered, and a
-    /// leader without fetches of a majority.
+    /// `controller.quorum.fetch.timeout.ms`: how long a follower waits for a Fetch response. A leader waits 1.5 times as long for
+    /// fetches from a majority.
     pub fetch_timeout_ms: u64,
-    /// `controller.quorum.request.timeout.ms`: how long a call waits for its reply.
+    /// `controller.quorum.request.timeout.ms`: how long a request waits for its response.
     pub request_timeout_ms: u64,
-    /// `controller.quorum.retry.backoff.ms`: the pause before a failed call is made again.
+    /// `controller.quorum.retry.backoff.ms`: the delay before a failed request is retried.
     pub retry_backoff_ms: u64,
 }
 
@@ -114,4 +111,21 @@ impl RaftConfig {
             retry_backoff_ms: 20,
         }
     }
+}
+
+/// Settings beyond those of the public [`RaftConfig`].
+#[derive(Debug, Default)]
+pub(crate) struct PeerSettings {
+    /// This node's controller listeners.
+    pub(crate) endpoints: Vec<Endpoint>,
+    /// Placeholder ids, all negative, under which the host dials `controller.quorum.bootstrap.servers`.
+    pub(crate) bootstrap_servers: Vec<NodeId>,
+    /// The bootstrap servers that must confirm an empty log before this node bootstraps a cluster.
+    pub(crate) witnesses: Vec<NodeId>,
+    /// `controller.quorum.fetch.snapshot.max.bytes`.
+    pub(crate) snapshot_chunk_bytes: Option<u32>,
+    /// An entry of the log directory that shows it has been part of a cluster. Such a node never helps to bootstrap one.
+    pub(crate) cluster_data: Option<String>,
+    /// A corrupt log was set aside, which explains an empty one. Until it has fetched the voters, this node is no candidate.
+    pub(crate) was_reset: bool,
 }

@@ -1,4 +1,4 @@
-//! Control records of the metadata log: what the quorum writes for itself, in Kafka's encoding.
+//! Encodes and decodes the control records of the metadata log, in Kafka's format.
 
 use crate::{
     batch::{BatchBuilder, BuildError, Compression, NewRecord, Record, control::ControlRecordType},
@@ -14,41 +14,29 @@ use super::{
 /// The version of the quorum protocol: 1 has voters and directory ids in the log (KIP-853).
 const KRAFT_VERSION: i16 = 1;
 
-/// A control record that the quorum reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ControlRecord {
-    /// A leader starts its epoch.
     LeaderChange(LeaderChange),
-    /// A snapshot begins.
     SnapshotHeader {
-        /// Timestamp of the last record in it.
         last_contained_log_timestamp: Timestamp,
         /// The offset in the file's name. Seedlog only.
         end_offset: Option<i64>,
     },
-    /// A snapshot is complete.
     SnapshotFooter,
-    /// The version of the quorum protocol.
     KraftVersion {
-        /// The version.
         version: i16,
     },
-    /// The voters from here on.
     Voters(VoterSet),
 }
 
 /// The first record of every epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LeaderChange {
-    /// The leader.
     pub(super) leader: NodeId,
-    /// All voters at that time.
     pub(super) voters: Vec<NodeId>,
-    /// Those whose votes elected it.
     pub(super) granting_voters: Vec<NodeId>,
 }
 
-/// Why a control record cannot be understood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ControlFault {
     /// The type is unknown or does not belong into a metadata log.
@@ -56,10 +44,7 @@ pub(super) enum ControlFault {
     Type,
     /// Written by a newer release.
     #[error("its version {version} is unknown")]
-    Version {
-        /// The version.
-        version: i16,
-    },
+    Version { version: i16 },
     /// The bytes end early, or go on after the end.
     #[error("its length does not match its fields")]
     Length,
@@ -69,7 +54,6 @@ pub(super) enum ControlFault {
 }
 
 impl ControlRecord {
-    /// The record that names the version of the quorum protocol.
     #[must_use]
     pub(super) const fn current_kraft_version() -> Self {
         Self::KraftVersion {
@@ -117,10 +101,10 @@ impl ControlRecord {
         out.finish()
     }
 
-    /// Reads one record of a control batch.
+    /// Decodes one record of a control batch.
     ///
     /// # Errors
-    /// Says why the record is not one of the quorum's.
+    /// The record is not a valid KRaft control record.
     pub(super) fn read(record: &Record<'_>) -> Result<Self, ControlFault> {
         let kind = record.key.and_then(ControlRecordType::from_key);
         let value = record.value.ok_or(ControlFault::Length)?;
@@ -168,10 +152,10 @@ impl ControlRecord {
     }
 }
 
-/// Collects control records into one batch.
+/// Builds one batch of control records.
 ///
 /// # Errors
-/// Passes on why the batch cannot be built.
+/// The batch cannot be built.
 pub(super) fn control_batch(
     mut builder: BatchBuilder,
     now: Timestamp,

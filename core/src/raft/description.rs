@@ -1,4 +1,4 @@
-//! What a leader tells of its quorum (DescribeQuorum).
+//! Reports the leader's view of the quorum for DescribeQuorum.
 
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -15,28 +15,28 @@ use super::{
 /// The quorum as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumDescription {
-    /// The leader.
+    /// The leader's node id.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The leader epoch.
     pub epoch: Epoch,
     /// One past the last committed offset.
     pub high_watermark: Offset,
     /// The voters in the order of their ids, the leader included.
     pub voters: Vec<ReplicaProgress>,
-    /// Who else fetches the log.
+    /// The non-voters that fetch the log.
     pub observers: Vec<ReplicaProgress>,
 }
 
-/// How far a replica is.
+/// The replication progress of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaProgress {
-    /// The replica.
+    /// The replica's node id and directory id.
     pub replica: ReplicaKey,
     /// One past the last offset that it holds durably; -1 until it has fetched in this epoch.
     pub log_end: Offset,
     /// When it fetched last, by the leader's wall clock; -1 when it has not.
     pub last_fetch: Timestamp,
-    /// When it last held all that the leader held; -1 when it never did.
+    /// When it was last caught up with the leader; -1 if never.
     pub last_caught_up: Timestamp,
 }
 
@@ -65,7 +65,7 @@ impl Raft {
             last_fetch: now,
             last_caught_up: now,
         };
-        let voters = self.voters.iter().map(|voter| {
+        let voters = self.voters().iter().map(|voter| {
             if voter.id == self.local.key.id {
                 return own;
             }
@@ -79,17 +79,17 @@ impl Raft {
         });
         let observers = leader
             .replicas()
-            .filter(|(key, _)| !self.voters.contains(*key))
+            .filter(|(key, _)| !self.voters().contains(*key))
             .filter(|(key, fetched)| {
-                self.woken_at < fetched.heard.plus_millis(OBSERVER_SESSION_MS)
+                self.timing.last_input() < fetched.heard.plus_millis(OBSERVER_SESSION_MS)
                     && !leader.is_superseded(*key, fetched.heard)
             })
             .map(|(key, fetched)| known(key, fetched))
-            .chain((!self.voters.contains(own.replica)).then_some(own));
+            .chain((!self.voters().contains(own.replica)).then_some(own));
         Some(QuorumDescription {
             leader: self.local.key.id,
-            epoch: self.epoch,
-            high_watermark: self.high_watermark,
+            epoch: self.epoch(),
+            high_watermark: self.high_watermark(),
             voters: voters.collect(),
             observers: observers.collect(),
         })

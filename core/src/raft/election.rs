@@ -1,4 +1,4 @@
-//! The election: from a replica without a leader to the leader's first entries.
+//! Runs an election, from the pre-vote to the new leader's first entries.
 
 use crate::{
     ids::Epoch,
@@ -33,42 +33,41 @@ impl Raft {
         }
         let has_peers = !self.peers.bootstrap_servers.is_empty()
             || self.config.voters.iter().any(|voter| voter.id != node);
-        if !has_peers && !self.voters.contains(local) {
+        if !has_peers && !self.voters().contains(local) {
             return Err(Refusal::NotAVoter { node });
         }
         Ok(())
     }
 
-    /// Starts an election at once where this replica is the only voter: nobody else could lead, and nobody is disturbed.
-    /// Others give a leader the time to be heard of.
+    /// Starts an election immediately on a sole voter. Other voters first wait for an existing leader.
     pub(super) fn maybe_elect(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         match &self.role {
-            Role::Unattached { .. } | Role::Follower { .. } | Role::Resigned
+            Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_)
                 if self.is_only_voter() =>
             {
                 self.become_prospective(cx)
             }
             Role::Unattached { .. }
-            | Role::Follower { .. }
-            | Role::Resigned
+            | Role::Follower(_)
+            | Role::Resigned(_)
             | Role::Prospective { .. }
             | Role::Candidate { .. }
             | Role::Leader(_)
-            | Role::Observer { .. } => Ok(()),
+            | Role::Observer(_) => Ok(()),
         }
     }
 
-    /// Begins the count of an election. A cluster without voters in the log is founded by all of them.
+    /// The bootstrap election, before the log has a voter set, must be unanimous.
     fn new_votes(&self) -> Votes {
-        Votes::new(!self.has_voters)
+        Votes::new(!self.membership.has_voters())
     }
 
     pub(super) fn become_prospective(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         if !self.is_voter() {
-            self.enter(cx, Role::Observer { leader: None });
+            self.enter(cx, Role::Observer(None));
             return Ok(());
         }
-        if self.is_disk_stalled && !self.is_only_voter() {
+        if self.lifecycle.is_disk_stalled() && !self.is_only_voter() {
             self.await_disk(cx);
             return Ok(());
         }
@@ -76,19 +75,19 @@ impl Raft {
         if cx.planted.has(Planted::B24) {
             let forgotten = ElectionState {
                 voted: None,
-                ..self.next_state(self.epoch)
+                ..self.next_state(self.epoch())
             };
             self.ballot.restore(forgotten);
         }
         let mut votes = self.new_votes();
-        if !self.has_voters {
+        if !self.membership.has_voters() {
             votes.require_witnesses(&self.peers.witnesses);
         }
         // A new cluster needs every vote, so this keeps a node that had one from bootstrapping another.
-        if self.has_voters || !self.peers.was_reset {
-            votes.grant(&self.voters, self.local.key);
+        if self.membership.has_voters() || !self.peers.was_reset {
+            votes.grant(self.membership.voters(), self.local.key);
         }
-        let could_win = votes.are_enough_of(&self.voters);
+        let could_win = votes.are_enough_of(self.membership.voters());
         self.enter(cx, Role::Prospective { leader, votes });
         if could_win {
             self.stand_for_election(cx)
@@ -97,9 +96,9 @@ impl Raft {
         }
     }
 
-    /// Begins the next epoch as its candidate. The vote for itself counts, and others are asked, once it is durable.
+    /// Becomes a candidate in the next epoch. Vote requests wait until the self-vote is durable.
     pub(super) fn stand_for_election(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
-        let last = self.epoch;
+        let last = self.epoch();
         let epoch = last
             .0
             .checked_add(1)
@@ -108,7 +107,7 @@ impl Raft {
         let next = self.next_state(epoch);
         let state = ElectionState {
             voted: Some(self.local.key),
-            is_founder: next.is_founder || (!self.has_voters && !self.is_only_voter()),
+            is_founder: next.is_founder || (!self.membership.has_voters() && !self.is_only_voter()),
             ..next
         };
         self.decide(cx, state);
@@ -119,13 +118,12 @@ impl Raft {
 
     /// Returns whether a candidate's vote for itself is safe.
     pub(super) fn may_campaign(&self, cx: &RaftContext<'_>) -> bool {
-        let is_rooted = self.root_sync.is_none();
+        let is_rooted = self.bootstrap.is_directory_durable();
         cx.planted.has(Planted::B34)
-            || self.founding.is_some()
+            || self.bootstrap.is_active()
             || (self.ballot.has_own_vote(self.local.key) && (is_rooted || self.is_only_voter()))
     }
 
-    /// Counts a candidate's vote for itself, once.
     pub(super) fn count_own_vote(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         if !self.may_campaign(cx) {
             return Ok(());
@@ -133,15 +131,15 @@ impl Raft {
         if let Role::Candidate { votes } = &mut self.role
             && votes.is_open(self.local.key.id)
         {
-            votes.grant(&self.voters, self.local.key);
-            // The others get their whole time, however long the disk took.
+            votes.grant(self.membership.voters(), self.local.key);
+            // Restart the election timeout, so that a slow disk does not shorten it.
             let until = self.timing.election_end(cx.now.instant);
-            self.role_until = self.role_until.map(|_| until);
+            let deadline = self.timing.role_deadline().map(|_| until);
+            self.timing.set_role_deadline(deadline);
         }
         self.maybe_lead(cx)
     }
 
-    /// Takes a completion of the saving of the election state.
     pub(super) fn on_ballot(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -160,38 +158,36 @@ impl Raft {
         Ok(())
     }
 
-    /// Becomes the leader once elected, as soon as there is a log to write to and the folder that holds all of it is
-    /// durable.
+    /// Becomes leader once elected, when the log is appendable and its directory is durable.
     pub(super) fn maybe_lead(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let Role::Candidate { votes } = &self.role else {
             return Ok(());
         };
-        let is_elected = votes.are_enough_of(&self.voters);
-        let is_rooted = self.root_sync.is_none() || self.founding.is_some();
+        let is_elected = votes.are_enough_of(self.membership.voters());
+        let is_rooted = self.bootstrap.is_directory_durable() || self.bootstrap.is_active();
         if !is_elected || !self.log.is_appendable() || !is_rooted {
             return Ok(());
         }
-        let mut leader = Leader::new(self.log.end(), cx.now.instant);
-        leader.granting_voters = votes.granted();
-        self.membership.has_had_leader = true;
+        let leader = Leader::new(self.log.end(), cx.now.instant, votes.granted());
+        self.membership.on_leader_seen();
         self.enter(cx, Role::Leader(leader));
         self.maybe_begin(cx)
     }
 
-    /// Appends what an epoch starts with; in a new cluster also who votes and the host's first records, for which every
-    /// voter must have told its directory.
+    /// Appends the epoch's first entries. In a new cluster they include the voter set and the bootstrap records, so the leader
+    /// first needs every voter's directory id.
     pub(super) fn maybe_begin(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let Role::Leader(leader) = &self.role else {
             return Ok(());
         };
-        if leader.has_begun || self.awaits_bootstrap() {
+        if leader.has_begun() || self.awaits_bootstrap() {
             return Ok(());
         }
-        let founding = if self.has_voters {
+        let founding = if self.membership.has_voters() {
             None
         } else {
-            let mut voters = self.voters.clone().with_directory_of(self.local.key);
-            for voter in self.voters.iter() {
+            let mut voters = self.voters().clone().with_directory_of(self.local.key);
+            for voter in self.voters().iter() {
                 if let Some(directory) = leader.directory_of(voter.id) {
                     let id = voter.id;
                     voters = voters.with_directory_of(ReplicaKey { id, directory });
@@ -202,24 +198,20 @@ impl Raft {
             }
             Some(voters)
         };
-        let granting_voters = leader.granting_voters.clone();
-        self.append_first_entries(cx, granting_voters, founding)?;
-        if let Role::Leader(leader) = &mut self.role {
-            leader.has_begun = true;
-        }
-        Ok(())
+        let granting_voters = leader.granting_voters().to_vec();
+        self.append_first_entries(cx, granting_voters, founding)
     }
 
     /// Makes the leader of a new cluster wait for [`Self::bootstrap`] before it appends anything.
     pub(crate) const fn defer_bootstrap(&mut self) {
-        self.is_bootstrap_deferred = true;
+        self.bootstrap.set_deferred(true);
     }
 
     /// Returns whether this replica leads a new cluster and waits for [`Self::bootstrap`].
     pub(crate) const fn awaits_bootstrap(&self) -> bool {
-        self.is_bootstrap_deferred
-            && !self.has_voters
-            && !self.is_closing
+        self.bootstrap.is_deferred()
+            && !self.membership.has_voters()
+            && !self.lifecycle.is_closing()
             && matches!(self.phase, super::Phase::Running)
             && matches!(self.role, Role::Leader(_))
     }
@@ -227,7 +219,7 @@ impl Raft {
     /// Replaces the configured first records of a new cluster and lets the leader append them.
     pub(crate) fn bootstrap(&mut self, cx: &mut RaftContext<'_>, records: Vec<bytes::Bytes>) {
         self.config.bootstrap_records = records;
-        self.is_bootstrap_deferred = false;
+        self.bootstrap.set_deferred(false);
         let begun = self.maybe_begin(cx);
         self.finish(cx, begun);
     }
@@ -240,24 +232,26 @@ impl Raft {
     ) -> Result<(), Refusal> {
         let change = LeaderChange {
             leader: self.local.key.id,
-            voters: self.voters.iter().map(|voter| voter.id).collect(),
+            voters: self.voters().iter().map(|voter| voter.id).collect(),
             granting_voters,
         };
         let mut control = vec![ControlRecord::LeaderChange(change)];
         if let Some(voters) = founding {
             control.push(ControlRecord::current_kraft_version());
             control.push(ControlRecord::Voters(voters.clone()));
-            self.set_voters(voters, self.log.end());
+            self.membership
+                .append(voters, self.log.end(), self.local.key);
         }
         self.append_content(cx, Content::Control(control))?;
-        if !self.has_data && !self.config.bootstrap_records.is_empty() {
+        if !self.commits.has_data() && !self.config.bootstrap_records.is_empty() {
             let records = self.config.bootstrap_records.clone();
-            self.has_data = true;
             self.append_content(cx, Content::Data(records))?;
         }
-        self.announce_from = self.log.end();
-        if self.founding.is_some() && !self.has_data {
-            // Nothing was committed before that the host would have to know: what it writes first shares the founding's sync.
+        if let Role::Leader(leader) = &mut self.role {
+            leader.begin(self.log.end());
+        }
+        if self.bootstrap.is_active() && !self.commits.has_data() {
+            // The host has no earlier records to apply, so its first append can share the bootstrap's fsync.
             self.announce();
         }
         self.wake_parked(cx);
@@ -267,11 +261,10 @@ impl Raft {
     /// Returns the voters in the order of their ids.
     #[must_use]
     pub const fn voters(&self) -> &VoterSet {
-        &self.voters
+        self.membership.voters()
     }
 
-    /// Returns the file that holds the election state.
     pub(super) fn state_path(&self) -> FilePath {
-        self.folder.join(quorum_state::FILE_NAME)
+        self.log.dir().join(quorum_state::FILE_NAME)
     }
 }

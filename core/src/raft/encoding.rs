@@ -4,7 +4,6 @@ use crate::ids::{NodeId, Uuid};
 
 use super::control::ControlFault;
 
-/// Writes fields in the encoding of flexible versions.
 #[derive(Debug, Default)]
 pub(super) struct Writer {
     out: Vec<u8>,
@@ -137,7 +136,7 @@ impl<'a> Reader<'a> {
         Err(ControlFault::Value)
     }
 
-    /// Reads the length of a compact array or string; null is refused. Every element takes a byte at least.
+    /// Reads the length of a compact array or string, and rejects null. Every element takes at least one byte.
     pub(super) fn count(&mut self) -> Result<usize, ControlFault> {
         let count = self.varint()?.checked_sub(1).ok_or(ControlFault::Value)?;
         if count > self.rest.len() {

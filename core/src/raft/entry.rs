@@ -1,4 +1,4 @@
-//! One batch of the metadata log or of a snapshot, written and read.
+//! Encodes and decodes one batch of the metadata log or of a snapshot.
 
 use bytes::Bytes;
 
@@ -13,10 +13,10 @@ use crate::{
 
 use super::control::{ControlFault, ControlRecord, builder, control_batch};
 
-/// No batch of records is larger; Kafka's limit for the metadata log.
+/// The maximum batch size: Kafka's limit for the metadata log.
 pub const BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// A batch, read and checked.
+/// A decoded and validated batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     pub(super) base_offset: Offset,
@@ -29,28 +29,21 @@ pub(super) struct Entry {
     pub(super) content: Content,
 }
 
-/// What a batch holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     /// Metadata records, opaque to the quorum.
     Data(Vec<Bytes>),
-    /// Records of the quorum itself.
     Control(Vec<ControlRecord>),
 }
 
-/// Why a batch cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum EntryFault {
-    /// The bytes are no batch, or not the one whose checksum was taken.
     #[error(transparent)]
     Scan(#[from] ScanFault),
-    /// The records cannot be opened.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// A record is malformed.
     #[error("a record is malformed: {0}")]
     Record(#[from] RecordFault),
-    /// A control record is not understood.
     #[error("a control record is not understood: {0}")]
     Control(#[from] ControlFault),
     /// Compressed, or a record without a value: the quorum never writes such a batch.
@@ -59,7 +52,7 @@ pub(super) enum EntryFault {
 }
 
 impl Entry {
-    /// Reads a batch out of the bytes that hold it; values of records share those bytes.
+    /// Decodes a batch. Record values are zero-copy slices of `bytes`.
     pub(super) fn read(view: &BatchView<'_>, bytes: &Bytes) -> Result<Self, EntryFault> {
         view.check_crc()?;
         let header = view.header();
@@ -99,10 +92,10 @@ impl Entry {
         })
     }
 
-    /// Makes an entry out of records that are about to be written, and the batch to write.
+    /// Builds an entry and its batch.
     ///
     /// # Errors
-    /// Passes on why the batch cannot be built: it would be too large.
+    /// The batch would be too large.
     pub(super) fn build(
         base_offset: Offset,
         epoch: Epoch,

@@ -1,4 +1,4 @@
-//! What the quorum's replica says to its host.
+//! Defines the events and errors that a quorum replica reports to its host.
 
 use bytes::Bytes;
 
@@ -7,10 +7,10 @@ use crate::{
     ids::{Epoch, NodeId, Offset},
 };
 
-/// Something that happened; to be applied in the order of its coming.
+/// An event for the host, which must apply events in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RaftEvent {
-    /// A snapshot was loaded: forget all state and take this instead.
+    /// A snapshot was loaded, and replaces all of the host's state.
     SnapshotLoaded {
         /// One past the last offset that it replaces.
         end_offset: Offset,
@@ -28,44 +28,43 @@ pub enum RaftEvent {
         /// The metadata records of one append.
         records: Vec<Bytes>,
     },
-    /// The folder is empty and this replica founds its cluster alone: write its new identity and say with
-    /// [`Raft::identity_written`](super::Raft::identity_written) when that is durable. Nothing counts before.
+    /// A sole voter is bootstrapping a cluster in an empty directory. The host must persist the new identity and then call
+    /// [`Raft::identity_written`](super::Raft::identity_written). Nothing is committed before that.
     Founding,
-    /// This replica leads, and every record committed before has been said: it may decide and append.
+    /// This replica is the leader and has emitted all previously committed records. The host may append.
     BecameLeader {
-        /// Its epoch.
+        /// The new leader epoch.
         epoch: Epoch,
     },
-    /// This replica leads no more: nothing of what it appended and was not told committed may be relied on.
+    /// This replica is no longer the leader. Appends that were not reported as committed may be lost.
     LostLeadership {
         /// The epoch that it led.
         epoch: Epoch,
     },
-    /// The epoch or what is known of its leader has changed.
+    /// The known leader, or its epoch, has changed.
     LeaderChanged {
-        /// The epoch.
+        /// The current epoch.
         epoch: Epoch,
         /// Its leader, where known.
         leader: Option<NodeId>,
     },
-    /// Another node is not what this one's settings take it for, or the other way round; somebody should look.
+    /// This node and a peer disagree about a cluster id or voter identity. An operator should investigate.
     Warning {
-        /// What was seen and what to do next.
+        /// The problem and its remedy.
         message: String,
     },
-    /// The log has grown: write the state as it is at this point of the events with
-    /// [`Raft::write_snapshot`](super::Raft::write_snapshot).
+    /// The host should pass its state as of this event to [`Raft::write_snapshot`](super::Raft::write_snapshot).
     SnapshotNeeded {
         /// One past the last offset that the state reflects.
         at: Offset,
     },
-    /// Everything asked for by a close is durable.
+    /// The shutdown is complete and the log is durable.
     Closed,
-    /// For people and checkers; to be passed on as it is.
+    /// An event for the node's log and the checkers; the host forwards it unchanged.
     Notice(Event),
-    /// This replica cannot go on.
+    /// This replica has failed permanently.
     Fatal {
-        /// What happened and what to do next.
+        /// The cause and its remedy.
         message: String,
     },
 }
@@ -73,7 +72,7 @@ pub enum RaftEvent {
 /// Why records were not appended; nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
-    /// This replica does not lead, or not yet with all that was committed before it.
+    /// This replica is not the leader, or has not emitted [`RaftEvent::BecameLeader`] yet.
     #[error("not the leader of epoch {epoch}")]
     NotLeader {
         /// The epoch this replica knows.

@@ -1,13 +1,9 @@
-//! The follower's loop: fetch what follows the own copy, make it durable, and only then fetch again.
+//! Runs the follower's loop: fetch from the log end offset, fsync, and only then fetch again.
 
 use bytes::{Bytes, BytesMut};
 
 use crate::{
-    batch::BatchIter,
-    ids::{NodeId, Offset},
-    log::AppendBatch,
-    planted::Planted,
-    protocol::ErrorCode,
+    batch::BatchIter, ids::NodeId, log::AppendBatch, planted::Planted, protocol::ErrorCode,
     storage::Part,
 };
 
@@ -19,45 +15,29 @@ use super::{
     install::Download,
     messages::{FetchLogReply, FetchLogRequest, FetchNews, PeerRequest},
     refusal::Refusal,
-    role::Role,
     truncate::voters_of,
 };
 
-/// How long a fetch waits for news at the leader; Kafka's figure.
+/// The maximum wait of a Fetch request, as in Kafka.
 const FETCH_WAIT_MS: u64 = 500;
-/// How much a fetch takes; Kafka's figure.
+/// The maximum bytes of a Fetch request, as in Kafka.
 pub(super) const FETCH_BYTES: u32 = 8 * 1024 * 1024;
-
-/// What a follower knows of its leader in one epoch.
-#[derive(Debug, Default)]
-pub(super) struct Following {
-    /// Whether the leader has answered a fetch.
-    pub(super) has_fetched: bool,
-    /// Whether the last fetch was lost. The next one does not wait, or connections that break more often than a long poll ends
-    /// would depose a live leader.
-    pub(super) is_retry: bool,
-    /// The leader's high watermark, told with an answer that showed this copy to be the leader's.
-    pub(super) high_watermark: Option<Offset>,
-    /// The snapshot being fetched.
-    pub(super) download: Option<Download>,
-}
 
 impl Raft {
     /// Returns whether a follower has committed all that its leader has. A new leader knows that only after a commit in its epoch.
     pub(crate) fn is_caught_up(&self) -> bool {
-        self.last_committed.0 == self.epoch
+        self.commits.last_committed().0 == self.epoch()
             && self
-                .following
-                .high_watermark
-                .is_some_and(|end| self.high_watermark >= end)
+                .role
+                .leader_high_watermark()
+                .is_some_and(|end| self.high_watermark() >= end)
     }
 
-    /// Returns whether the log is being cut or replaced.
     pub(super) const fn is_busy(&self) -> bool {
-        self.cut.is_some() || self.installing.is_some()
+        self.log.is_truncating() || self.snapshots.is_installing()
     }
 
-    /// Returns whether a fetch may leave: it promises that all of the log is durable here, and that the epoch is.
+    /// Returns whether the whole log and the epoch are durable, which a Fetch request guarantees to the leader.
     pub(super) fn may_promise(&self, cx: &RaftContext<'_>) -> bool {
         let durable_end = if cx.planted.has(Planted::B33) {
             self.log.written_end()
@@ -66,22 +46,21 @@ impl Raft {
         };
         self.log.is_appendable()
             && durable_end == self.log.end()
-            && self.root_sync.is_none()
-            && self.ballot.durable().epoch == self.epoch
+            && self.bootstrap.is_directory_durable()
+            && self.ballot.durable().epoch == self.epoch()
     }
 
-    /// Fetches from the leader, unless something else must be done first.
     pub(super) fn maybe_fetch(&mut self, cx: &RaftContext<'_>, leader: NodeId) {
         let may_call = self.calls.may_call(leader, cx.now.instant);
-        if self.is_closing || self.is_busy() || !may_call || !self.may_promise(cx) {
+        if self.lifecycle.is_closing() || self.is_busy() || !may_call || !self.may_promise(cx) {
             return;
         }
-        if let Some(download) = &self.following.download {
+        if let Some(download) = self.role.download() {
             let request = download.next_piece(self);
             return self.send(cx, leader, CallKind::FetchSnapshot, request);
         }
         let wait = FETCH_WAIT_MS.min(self.config.fetch_timeout_ms / 2);
-        let wait = if std::mem::take(&mut self.following.is_retry) {
+        let wait = if self.role.expect_follower().take_retry() {
             0
         } else {
             wait
@@ -92,7 +71,11 @@ impl Raft {
 
     /// Fetches from the known and configured voters and the bootstrap servers in turn, to find the leader.
     pub(super) fn look_for_leader(&mut self, cx: &RaftContext<'_>) {
-        if self.is_closing || self.is_busy() || self.calls.is_waiting() || !self.may_promise(cx) {
+        if self.lifecycle.is_closing()
+            || self.is_busy()
+            || self.calls.is_waiting()
+            || !self.may_promise(cx)
+        {
             return;
         }
         let local = self.local.key.id;
@@ -100,21 +83,16 @@ impl Raft {
             .config
             .voters
             .iter()
-            .filter(|voter| self.voters.get(voter.id).is_none());
+            .filter(|voter| self.voters().get(voter.id).is_none());
         let voters: Vec<NodeId> = self
-            .voters
+            .voters()
             .iter()
             .chain(former)
             .map(|voter| voter.id)
             .filter(|id| *id != local)
             .chain(self.peers.bootstrap_servers.iter().copied())
             .collect();
-        let Some(next) = self.looked_at.checked_rem(voters.len()) else {
-            return;
-        };
-        let voter = voters[next];
-        if self.calls.may_call(voter, cx.now.instant) {
-            self.looked_at = next + 1;
+        if let Some(voter) = self.calls.next_peer(&voters, cx.now.instant) {
             let request = self.fetch_request(0);
             self.send(cx, voter, CallKind::Fetch, request);
         }
@@ -122,11 +100,11 @@ impl Raft {
 
     pub(super) fn fetch_request(&self, max_wait_ms: u64) -> PeerRequest {
         PeerRequest::Fetch(FetchLogRequest {
-            cluster_id: self.cluster_id.clone(),
+            cluster_id: self.config.cluster_id.clone(),
             replica: self.local.key,
-            epoch: self.epoch,
+            epoch: self.epoch(),
             fetch: self.last_position(),
-            high_watermark: Some(self.high_watermark),
+            high_watermark: Some(self.high_watermark()),
             max_wait_ms,
             max_bytes: FETCH_BYTES,
         })
@@ -142,20 +120,19 @@ impl Raft {
         let is_leader = self.leader_id() == Some(from);
         match error {
             ErrorCode::None if is_leader && !self.is_busy() => {}
-            ErrorCode::InconsistentClusterId if !self.has_voters => {
-                return Err(Refusal::StrangeQuorum {
-                    cluster: self.cluster_id.clone().unwrap_or_default(),
-                });
+            ErrorCode::InconsistentClusterId if !self.membership.has_voters() => {
+                let cluster = self.config.cluster_id.clone().unwrap_or_default();
+                return Err(Refusal::StrangeQuorum { cluster });
             }
             ErrorCode::InconsistentClusterId => {
-                // The log shows which cluster this node belongs to, so it is the other one that is in the wrong place.
-                self.warn_of(from, error);
+                // The log proves this node's cluster id, so the peer is the misconfigured one.
+                self.outbox.warn_of(from, error);
                 self.retry_later(cx, from);
                 return Ok(());
             }
             ErrorCode::NotLeaderOrFollower if is_leader => {
-                // It has resigned; who should follow it is not known here.
-                self.leave_leader(cx, self.epoch, 1);
+                // The leader has resigned, and its preferred successors are unknown.
+                self.leave_leader(cx, self.epoch(), 1);
                 return Ok(());
             }
             _ => {
@@ -164,11 +141,12 @@ impl Raft {
             }
         }
         if self.is_empty() && !self.ballot.latest().is_founder {
-            self.membership.history_end = reply.high_watermark.unwrap_or(0).max(1);
+            self.membership
+                .on_fetch_into_empty_log(reply.high_watermark);
         }
-        self.following.has_fetched = true;
-        self.membership.has_had_leader = true;
-        self.role_until = Some(self.timing.fetch_end(cx.now.instant));
+        self.role.expect_follower().set_fetched(true);
+        self.membership.on_leader_seen();
+        self.timing.reset_fetch_timer(cx.now.instant);
         let has_news =
             !matches!(&reply.news, FetchNews::Records(parts) if parts.iter().all(Part::is_empty));
         if has_news && self.needs_confirmation() {
@@ -176,15 +154,14 @@ impl Raft {
             return Ok(());
         }
         if cx.planted.has(Planted::B29) {
-            let end = self.log.end();
-            let committed = reply.high_watermark.map(|known| known.min(end));
+            let committed = reply.high_watermark.min(Some(self.log.end()));
             self.advance(cx, committed);
         }
         match reply.news {
-            // Nothing else of such an answer is looked at: it speaks of a log that is not this one.
+            // The rest of a diverging response describes a different log, so it is ignored.
             FetchNews::Diverging(own) => self.truncate_to_leader(cx, own),
-            FetchNews::Snapshot(id) if id.end_offset > self.high_watermark => {
-                self.following.download = Some(Download::new(id));
+            FetchNews::Snapshot(id) if id.end_offset > self.high_watermark() => {
+                self.role.expect_follower().set_download(Download::new(id));
                 Ok(())
             }
             FetchNews::Snapshot(_) => {
@@ -195,15 +172,15 @@ impl Raft {
                 if !self.append_fetched(cx, &gather(parts))? {
                     self.retry_later(cx, from);
                 }
-                self.following.high_watermark =
-                    reply.high_watermark.max(self.following.high_watermark);
+                let follower = self.role.expect_follower();
+                follower.update_high_watermark(reply.high_watermark);
                 self.follow_commit(cx);
                 Ok(())
             }
         }
     }
 
-    /// Appends what a leader sent; false when something in it cannot be what a leader sends.
+    /// Returns false at the first batch that is invalid or cannot be appended.
     fn append_fetched(&mut self, cx: &mut RaftContext<'_>, bytes: &Bytes) -> Result<bool, Refusal> {
         self.check_history(bytes)?;
         for view in BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX) {
@@ -216,7 +193,7 @@ impl Raft {
             let last = self.last_position();
             let fits = entry.base_offset == last.end
                 && entry.epoch >= last.epoch
-                && entry.epoch <= self.epoch;
+                && entry.epoch <= self.epoch();
             let batch = AppendBatch::split(&bytes.slice_ref(view.bytes()));
             let Some(batch) = batch.filter(|_| fits) else {
                 return Ok(false);
@@ -235,7 +212,7 @@ impl Raft {
 
     /// Checks a whole response before any of it is appended, so that a rejected replica's log stays empty.
     fn check_history(&self, bytes: &Bytes) -> Result<(), Refusal> {
-        if self.log.end() >= self.membership.history_end {
+        if self.log.end() >= self.membership.history_end() {
             return Ok(());
         }
         let views = BatchIter::new(bytes, 0).with_size_max(BATCH_BYTES_MAX);
@@ -247,20 +224,15 @@ impl Raft {
         Ok(())
     }
 
-    /// Moves the high watermark as far as the leader's allows and as this copy is durable.
+    /// Advances the high watermark to the leader's, capped at the local flushed offset.
     pub(super) fn follow_commit(&mut self, cx: &mut RaftContext<'_>) {
-        if matches!(self.role, Role::Follower { .. } | Role::Observer { .. }) {
-            let durable = self.log.flushed_end();
-            let committed = self
-                .following
-                .high_watermark
-                .map(|known| known.min(durable));
-            self.advance(cx, committed);
+        if let Some(known) = self.role.leader_high_watermark() {
+            self.advance(cx, Some(known.min(self.log.flushed_end())));
         }
     }
 }
 
-/// Puts the parts of a received answer together; what is not bytes was never received.
+/// Concatenates the parts of a received response, which never contains file ranges.
 pub(super) fn gather(parts: Vec<Part>) -> Bytes {
     let mut parts = parts.into_iter().filter_map(|part| match part {
         Part::Bytes(bytes) => Some(bytes),

@@ -37,9 +37,9 @@ pub(super) fn snapshot_id(epoch: Epoch, log_end: Offset, wall_ms: i64) -> Option
 }
 
 impl Raft {
-    /// Returns whether this replica has heard of a forced quorum that its log predates.
+    /// Returns whether this replica knows of a forced quorum that its log predates.
     pub(super) fn is_superseded(&self) -> bool {
-        is_beyond_gap(self.epoch, self.last_position().epoch)
+        is_beyond_gap(self.epoch(), self.last_position().epoch)
     }
 
     /// Returns whether `offset` is of a log that a forced quorum has superseded, and a restart would not forget that.
@@ -48,7 +48,7 @@ impl Raft {
             && offset < self.log.end().saturating_add(OFFSET_GAP)
     }
 
-    /// Returns whether a request's epoch is so far ahead that this replica could come to take itself for superseded.
+    /// Returns whether a request's epoch is so far ahead that it could make this replica appear superseded.
     pub(super) fn opens_epoch_gap(&self, request: &PeerRequest) -> bool {
         let epoch = match request {
             PeerRequest::Vote(request) => request.epoch,
@@ -56,7 +56,7 @@ impl Raft {
             PeerRequest::EndQuorumEpoch(request) => request.epoch,
             PeerRequest::Fetch(_) | PeerRequest::FetchSnapshot(_) => return false,
         };
-        epoch.0.saturating_sub(self.epoch.0) >= EPOCH_GAP / 4
+        epoch.0.saturating_sub(self.epoch().0) >= EPOCH_GAP / 4
     }
 
     /// Returns whether a snapshot beyond the log was forced, and so need not have come from a leader.
@@ -67,19 +67,20 @@ impl Raft {
     /// Returns the epoch of a forced snapshot that `quorum-state` does not know yet.
     pub(super) fn forced_epoch(&self, stored: Epoch) -> Option<Epoch> {
         let id = self.snapshots.latest()?;
-        let is_unused = self.voters.len() == 1 && self.log.end() == id.end_offset;
+        let is_unused = self.voters().len() == 1 && self.log.end() == id.end_offset;
         (is_unused && is_beyond_gap(id.epoch, stored)).then_some(id.epoch)
     }
 
     /// Stands for election. Before the first leader since the start, voters that have not responded get a little longer.
     pub(super) fn on_pre_vote_won(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let is_complete = matches!(&self.role, Role::Prospective { votes, .. }
-            if !self.voters.iter().any(|voter| votes.is_open(voter.id)));
-        if is_complete || self.membership.has_had_leader {
+            if !self.voters().iter().any(|voter| votes.is_open(voter.id)));
+        if is_complete || self.membership.has_had_leader() {
             return self.stand_for_election(cx);
         }
         let until = cx.now.instant.plus_millis(FIRST_PRE_VOTE_WAIT_MS);
-        self.role_until = Some(self.role_until.map_or(until, |end| end.min(until)));
+        let current = self.timing.role_deadline().unwrap_or(until);
+        self.timing.set_role_deadline(Some(current.min(until)));
         Ok(())
     }
 }

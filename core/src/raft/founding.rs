@@ -1,74 +1,58 @@
-//! A cluster that one voter founds alone: all of it in one step, of which nothing counts before all of it is durable.
+//! Bootstraps a single-voter cluster with one round of concurrent writes.
 //!
-//! The vote, the first entries, the folder and, where it is new, the identity of the node are written beside each other. Nobody
-//! else has a say in them and nobody is told of them until every one is durable, so a crash in between leaves nothing that was
-//! promised: the next start finds any part of them, each perhaps torn, and takes what is whole for what it is.
+//! The vote, the first entries, the directory and a new node identity are written concurrently. Nothing is committed or visible to
+//! peers until all are durable, so a crash breaks no guarantee. The next start may find any subset, possibly torn:
 //!
 //! | a crash left | the next start |
 //! | --- | --- |
-//! | no folder | founds |
-//! | a folder, and no identity | removes the folder, founds with another identity |
-//! | a torn vote, or entries without a vote | removes the folder, founds |
-//! | a vote, with whole entries, torn ones or none | goes on from there, in the next epoch |
+//! | no directory | bootstraps |
+//! | a directory, and no identity | removes the directory, bootstraps with a new identity |
+//! | a torn vote, or entries without a vote | removes the directory, bootstraps |
+//! | a vote, with intact entries, torn ones or none | continues in the next epoch |
 //!
-//! All of that holds only for a folder whose synced mark says nothing: it is first written after the founding. A folder whose mark
-//! says more was in use, and what is missing there is refused by name.
+//! This applies only to a directory without a flushed offset, which is first written after the bootstrap. A directory with one has
+//! been in use, and a missing file there is a fatal error.
 
 use crate::storage::FileOp;
 
 use super::{Phase, Raft, config::RaftContext, event::RaftEvent, refusal::Refusal, startup::Step};
 
-/// A founding under way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Founding {
-    /// Whether the identity is on its way to the disk.
-    awaits_identity: bool,
-}
-
 impl Raft {
-    /// Returns whether the log names its voters, as far as this replica has read it.
+    /// Returns whether this replica has found a voter set in its log or snapshot.
     #[must_use]
     pub const fn is_founded(&self) -> bool {
-        self.has_voters
+        self.membership.has_voters()
     }
 
-    /// Begins to found where this replica is alone; its folder is new.
+    /// Starts the bootstrap in a new directory, if this replica is the sole voter.
     pub(super) fn begin_founding(&mut self) {
         if !self.is_only_voter() {
             return;
         }
         let awaits_identity = self.config.is_new_identity;
-        self.founding = Some(Founding { awaits_identity });
+        self.bootstrap.begin(awaits_identity);
         self.log.hold_mark();
         if awaits_identity {
-            self.events.push_back(RaftEvent::Founding);
+            self.outbox.emit(RaftEvent::Founding);
         }
     }
 
-    /// Takes note that the identity asked for with [`RaftEvent::Founding`] is durable.
+    /// Reports that the identity requested by [`RaftEvent::Founding`] is durable.
     pub fn identity_written(&mut self, cx: &mut RaftContext<'_>) {
-        if let Some(founding) = &mut self.founding {
-            founding.awaits_identity = false;
-        }
+        self.bootstrap.on_identity_written();
         self.maybe_found(cx);
         self.finish(cx, Ok(()));
     }
 
-    /// Ends the founding once all that it rests on is durable; what is synced of the log counts from then on.
+    /// Ends the bootstrap once the vote, identity and directory are durable. Flushed entries can then commit.
     pub(super) fn maybe_found(&mut self, cx: &mut RaftContext<'_>) {
-        let Some(founding) = self.founding else {
-            return;
-        };
-        let is_rooted = self.root_sync.is_none();
-        if founding.awaits_identity || !is_rooted || !self.ballot.has_own_vote(self.local.key) {
-            return;
+        if self.ballot.has_own_vote(self.local.key) && self.bootstrap.try_finish() {
+            self.log.release_mark(cx);
+            self.count_own_copy(cx);
         }
-        self.founding = None;
-        self.log.release_mark(cx);
-        self.count_own_copy(cx);
     }
 
-    /// Returns whether the folder can only be what a founding left that did not end: nothing in it was ever promised to anybody.
+    /// Returns whether the directory can only stem from an interrupted bootstrap, and so holds nothing committed.
     pub(super) fn is_unfounded(&self) -> bool {
         let Phase::Loading(loading) = &self.phase else {
             return false;
@@ -87,7 +71,7 @@ impl Raft {
                 if !self.peers.was_reset && self.config.voters.get(self.local.key.id).is_some() =>
             {
                 Err(Refusal::LogMissing {
-                    folder: self.folder.clone(),
+                    folder: self.log.dir().clone(),
                     found: found.clone(),
                 })
             }
@@ -95,9 +79,9 @@ impl Raft {
         }
     }
 
-    /// Removes such a folder, and the removal is durable before anything takes its place.
+    /// Removes the directory of an interrupted bootstrap. The removal is fsynced before the directory is recreated.
     pub(super) fn discard(&mut self, cx: &mut RaftContext<'_>) {
-        let dir = self.folder.clone();
+        let dir = self.log.dir().clone();
         let remove = FileOp::RemoveDir { dir };
         let remove = cx.storage.submit(self.local.owner, remove);
         if let Phase::Loading(loading) = &mut self.phase {
@@ -105,11 +89,10 @@ impl Raft {
         }
     }
 
-    /// Syncs the removal.
     pub(super) fn sync_discarded(&mut self, cx: &mut RaftContext<'_>) {
         let sync = FileOp::Sync {
             files: vec![],
-            dirs: vec![self.folder.parent()],
+            dirs: vec![self.log.dir().parent()],
         };
         let sync = cx.storage.submit(self.local.owner, sync);
         if let Phase::Loading(loading) = &mut self.phase {
@@ -117,9 +100,8 @@ impl Raft {
         }
     }
 
-    /// Creates the folder.
     pub(super) fn create(&mut self, cx: &mut RaftContext<'_>) {
-        let dir = self.folder.clone();
+        let dir = self.log.dir().clone();
         let create = FileOp::CreateDir { dir };
         let create = cx.storage.submit(self.local.owner, create);
         if let Phase::Loading(loading) = &mut self.phase {
@@ -127,10 +109,9 @@ impl Raft {
         }
     }
 
-    /// Refuses a folder that was in use under an identity that is gone.
     pub(super) fn identity_lost(&self) -> Refusal {
         Refusal::IdentityLost {
-            folder: self.folder.clone(),
+            folder: self.log.dir().clone(),
         }
     }
 }

@@ -1,7 +1,6 @@
-//! Catching up from a snapshot (KIP-630): fetched in pieces, checked as a whole, made durable, and only then put in the log's
-//! place.
+//! Fetches a snapshot in chunks, validates it, and replaces the log with it once it is durable (KIP-630).
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 
 use crate::{ids::NodeId, protocol::ErrorCode};
 
@@ -23,17 +22,6 @@ pub(super) struct Download {
     bytes: BytesMut,
 }
 
-/// A snapshot that was fetched whole.
-#[derive(Debug)]
-pub(super) enum Installing {
-    /// It waits for another one's writing to end.
-    Waiting(SnapshotId, Box<Snapshot>, Bytes),
-    /// It is being written.
-    Writing(SnapshotId, Box<Snapshot>),
-    /// It is durable, and the log is being cut.
-    Durable,
-}
-
 impl Download {
     pub(super) fn new(id: SnapshotId) -> Self {
         Self {
@@ -49,16 +37,16 @@ impl Download {
 
     pub(super) fn next_piece(&self, raft: &Raft) -> PeerRequest {
         PeerRequest::FetchSnapshot(FetchSnapshotRequest {
-            cluster_id: raft.cluster_id.clone(),
+            cluster_id: raft.config.cluster_id.clone(),
             replica: raft.local.key,
-            epoch: raft.epoch,
+            epoch: raft.epoch(),
             snapshot: self.id,
             position: self.position(),
             max_bytes: raft.peers.snapshot_chunk_bytes.unwrap_or(FETCH_BYTES),
         })
     }
 
-    /// Adds the next piece; false when it is not that.
+    /// Appends a chunk, or returns false if it is not the expected one.
     fn add(&mut self, piece: SnapshotPiece) -> bool {
         let fits = piece.snapshot == self.id
             && piece.position == self.position()
@@ -81,8 +69,7 @@ impl Download {
 }
 
 impl Raft {
-    /// Takes a piece of the snapshot being fetched. What does not fit ends the attempt; the next fetch of the log says what is
-    /// needed now.
+    /// Handles a FetchSnapshot response. An unexpected chunk aborts the download, and the follower returns to fetching the log.
     pub(super) fn on_snapshot_piece(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -94,67 +81,43 @@ impl Raft {
             return Ok(());
         }
         if error == ErrorCode::NotLeaderOrFollower {
-            self.leave_leader(cx, self.epoch, 1);
+            self.leave_leader(cx, self.epoch(), 1);
             return Ok(());
         }
-        let Some(download) = &mut self.following.download else {
+        let follower = self.role.expect_follower();
+        let Some(mut download) = follower.take_download() else {
             return Ok(());
         };
         if error != ErrorCode::None || !download.add(piece) {
-            self.following.download = None;
             self.retry_later(cx, from);
             return Ok(());
         }
-        self.following.has_fetched = true;
-        self.role_until = Some(self.timing.fetch_end(cx.now.instant));
-        let whole = self
-            .following
-            .download
-            .take_if(|download| download.is_complete());
-        let Some(Download { id, bytes, .. }) = whole else {
+        follower.set_fetched(true);
+        self.timing.reset_fetch_timer(cx.now.instant);
+        if !download.is_complete() {
+            follower.set_download(download);
             return Ok(());
-        };
-        let bytes = bytes.freeze();
+        }
+        let (id, bytes) = (download.id, download.bytes.freeze());
         let Ok(snapshot) = Snapshot::decode(id, &bytes) else {
             self.retry_later(cx, from);
             return Ok(());
         };
-        if id.end_offset <= self.high_watermark {
+        if id.end_offset <= self.high_watermark() {
             return Ok(());
         }
         self.check_voters(&snapshot.voters, self.log.end())?;
         self.check_records(&snapshot.records)?;
-        self.installing = Some(Installing::Waiting(id, Box::new(snapshot), bytes));
+        self.snapshots.install(id, snapshot, bytes);
         Ok(())
     }
 
-    /// Begins to write the snapshot that was fetched, as soon as no other is being written.
-    pub(super) fn maybe_install(&mut self, cx: &mut RaftContext<'_>) {
-        if self.snapshots.is_writing() {
-            return;
-        }
-        match self.installing.take() {
-            Some(Installing::Waiting(id, snapshot, bytes)) => {
-                let named = (id, snapshot.last_timestamp);
-                self.snapshots.write_fetched(cx.storage, named, bytes);
-                self.installing = Some(Installing::Writing(id, snapshot));
-            }
-            other => self.installing = other,
-        }
-    }
-
-    /// The snapshot that was being written is durable: if it was fetched, it takes the log's place.
+    /// Starts to replace the log if the snapshot that just became durable was fetched, and returns whether it did.
     pub(super) fn maybe_replace_log(&mut self, cx: &mut RaftContext<'_>) -> bool {
-        match self.installing.take() {
-            Some(Installing::Writing(id, snapshot)) => {
-                self.installing = Some(Installing::Durable);
-                self.begin_cut(cx, Cut::All(id, snapshot));
-                true
-            }
-            other => {
-                self.installing = other;
-                false
-            }
-        }
+        let Some((id, snapshot)) = self.snapshots.take_fetched() else {
+            return false;
+        };
+        self.log.begin_truncation(cx, Cut::All(id, snapshot));
+        true
     }
 }

@@ -1,42 +1,40 @@
-//! The leader's own data: how far each voter's copy is durable, what follows from it for the commit index, and whether a majority
-//! still follows.
+//! Holds the leader's state: replica progress, the majority's flushed offset, and fetch times for check-quorum.
 
 use std::collections::BTreeMap;
 
 use crate::{
-    ids::{NodeId, Offset, Uuid},
+    ids::{Epoch, NodeId, Offset, Uuid},
     time::{Instant, Timestamp},
 };
 
-use super::voters::{ReplicaKey, VoterSet};
+use super::{ReplicaKey, VoterSet, purgatory::FetchPurgatory};
 
-/// How long an observer that fetches no more is remembered.
+/// How long an idle observer is tracked.
 pub(super) const OBSERVER_SESSION_MS: u64 = 300_000;
-/// How many observers are remembered.
 const OBSERVERS_MAX: usize = 10_000;
 
-/// What a leader knows of its epoch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Leader {
     /// When the epoch began here.
-    pub(super) since: Instant,
+    since: Instant,
     /// The offset of the epoch's first entry or of its latest voter set. Nothing is committed until that entry is.
     commit_floor: Offset,
-    /// One past the last durable offset of each voter; none until it was heard of in this epoch.
+    /// The flushed offset of each voter that has reported one in this epoch.
     durable_ends: BTreeMap<NodeId, Offset>,
     /// When each voter fetched last in this epoch.
     heard: BTreeMap<NodeId, Instant>,
     /// The directories of the voters that have fetched, until the voters are in the log.
     directories: BTreeMap<NodeId, Uuid>,
-    /// What DescribeQuorum tells of each replica that fetched in this epoch.
+    /// The progress of each replica that fetched in this epoch, for DescribeQuorum.
     replicas: BTreeMap<ReplicaKey, Fetched>,
-    /// Who granted its vote, until that is in the log.
-    pub(super) granting_voters: Vec<NodeId>,
-    /// Whether the first entries of the epoch are appended.
-    pub(super) has_begun: bool,
+    granting_voters: Vec<NodeId>,
+    /// The end offset of the epoch's first entries, once they are appended.
+    first_entries_end: Option<Offset>,
+    /// The epoch, once the host has been notified of this leadership.
+    announced: Option<Epoch>,
+    purgatory: FetchPurgatory,
 }
 
-/// How far a replica has fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Fetched {
     pub(super) end: Offset,
@@ -47,9 +45,8 @@ pub(super) struct Fetched {
 }
 
 impl Leader {
-    /// Makes the data of a leader whose epoch starts at an offset; of every copy, its own included, it knows nothing yet.
     #[must_use]
-    pub(super) const fn new(epoch_start: Offset, since: Instant) -> Self {
+    pub(super) fn new(epoch_start: Offset, since: Instant, granting_voters: Vec<NodeId>) -> Self {
         Self {
             since,
             commit_floor: epoch_start,
@@ -57,13 +54,56 @@ impl Leader {
             heard: BTreeMap::new(),
             directories: BTreeMap::new(),
             replicas: BTreeMap::new(),
-            granting_voters: Vec::new(),
-            has_begun: false,
+            granting_voters,
+            first_entries_end: None,
+            announced: None,
+            purgatory: FetchPurgatory::default(),
         }
     }
 
-    /// Notes that a replica's copy is durable up to `end`. A copy only grows within an epoch, and a replica that is no
-    /// voter has no copy that counts, the leader itself not excepted.
+    pub(super) const fn since(&self) -> Instant {
+        self.since
+    }
+
+    pub(super) const fn announced(&self) -> Option<Epoch> {
+        self.announced
+    }
+
+    pub(super) const fn purgatory(&self) -> &FetchPurgatory {
+        &self.purgatory
+    }
+
+    pub(super) const fn purgatory_mut(&mut self) -> &mut FetchPurgatory {
+        &mut self.purgatory
+    }
+
+    pub(super) fn granting_voters(&self) -> &[NodeId] {
+        &self.granting_voters
+    }
+
+    pub(super) const fn has_begun(&self) -> bool {
+        self.first_entries_end.is_some()
+    }
+
+    pub(super) fn begin(&mut self, first_entries_end: Offset) {
+        assert!(!self.has_begun(), "the epoch began twice");
+        assert!(first_entries_end > self.commit_floor, "the epoch is empty");
+        self.first_entries_end = Some(first_entries_end);
+    }
+
+    pub(super) fn should_announce(&self, high_watermark: Offset) -> bool {
+        self.announced.is_none()
+            && self
+                .first_entries_end
+                .is_some_and(|end| high_watermark >= end)
+    }
+
+    pub(super) fn announce(&mut self, epoch: Epoch) {
+        assert!(self.announced.is_none(), "leadership was announced twice");
+        self.announced = Some(epoch);
+    }
+
+    /// Records a voter's flushed offset, which never decreases within an epoch. Non-voters are ignored, even the leader.
     pub(super) fn on_durable(&mut self, voters: &VoterSet, replica: ReplicaKey, end: Offset) {
         if voters.contains(replica) {
             let known = self.durable_ends.entry(replica.id).or_insert(end);
@@ -73,6 +113,7 @@ impl Leader {
 
     /// Forgets a removed voter, and credits a new one with its last fetch as an observer.
     pub(super) fn on_voters_changed(&mut self, voters: &VoterSet, offset: Offset) {
+        assert!(offset >= self.commit_floor, "the leader's log shrank");
         self.commit_floor = offset;
         self.durable_ends.retain(|id, _| voters.get(*id).is_some());
         self.heard.retain(|id, _| voters.get(*id).is_some());
@@ -105,7 +146,6 @@ impl Leader {
         same_node.any(|(_, other)| other.heard > heard)
     }
 
-    /// Notes that a replica fetches.
     pub(super) fn on_heard(&mut self, voters: &VoterSet, replica: ReplicaKey, now: Instant) {
         if voters.contains(replica) {
             self.heard.insert(replica.id, now);
@@ -113,7 +153,7 @@ impl Leader {
         }
     }
 
-    /// Notes for DescribeQuorum how far a replica is. It has caught up when it holds what was the log's end at its last fetch.
+    /// Records progress for DescribeQuorum. A replica that reaches the log end offset of its previous fetch was caught up then.
     pub(super) fn on_fetched(
         &mut self,
         replica: ReplicaKey,
@@ -144,19 +184,17 @@ impl Leader {
         }
     }
 
-    /// Returns the replicas that fetched in this epoch.
     pub(super) fn replicas(&self) -> impl Iterator<Item = (ReplicaKey, Fetched)> {
         self.replicas.iter().map(|(key, fetched)| (*key, *fetched))
     }
 
-    /// Returns when a voter was last heard of in this epoch; the beginning of the epoch counts.
+    /// Returns the time of a voter's last fetch, or else the start of the epoch.
     #[must_use]
     pub(super) fn heard_of(&self, voter: NodeId) -> Instant {
         self.heard.get(&voter).copied().unwrap_or(self.since)
     }
 
-    /// Returns the moment at which a majority, the leader included, had last been heard of; none where the leader is a
-    /// majority by itself.
+    /// Returns the latest time since which a majority, counting the leader, has fetched. `None` if the leader alone is a majority.
     #[must_use]
     pub(super) fn majority_heard(&self, voters: &VoterSet, local: ReplicaKey) -> Option<Instant> {
         let others_needed = voters.majority() - usize::from(voters.contains(local));
@@ -169,20 +207,19 @@ impl Leader {
         heard.get(others_needed.checked_sub(1)?).copied()
     }
 
-    /// Returns up to where the copy of each voter counts.
+    /// Returns each voter's flushed offset.
     #[must_use]
     pub(super) fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
         let ends = self.durable_ends.iter();
         ends.map(|(voter, end)| (*voter, *end)).collect()
     }
 
-    /// Returns the directory of a voter that has fetched in this epoch.
     #[must_use]
     pub(super) fn directory_of(&self, voter: NodeId) -> Option<Uuid> {
         self.directories.get(&voter).copied()
     }
 
-    /// Returns the voters but `local`, the one with the longest copy first.
+    /// Returns the other voters, longest log first.
     #[must_use]
     pub(super) fn successors(&self, voters: &VoterSet, local: NodeId) -> Vec<ReplicaKey> {
         let mut keys: Vec<(Offset, ReplicaKey)> = voters
@@ -197,8 +234,8 @@ impl Leader {
         keys.into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Returns the offset up to which a majority of the voters holds the log durably, once that includes an entry of this
-    /// epoch: copies of older entries alone commit nothing (Raft, figure 8).
+    /// Returns the majority's flushed offset once it covers an entry of this epoch. Replicating only entries of older epochs
+    /// commits nothing (Raft, figure 8).
     #[must_use]
     pub(super) fn committed(&self, voters: &VoterSet) -> Option<Offset> {
         self.held_by_majority(voters)
@@ -240,7 +277,7 @@ mod tests {
     #[test]
     fn entry_is_committed_once_a_majority_holds_it() {
         let set = voters(1..=3);
-        let mut leader = Leader::new(10, Instant::ORIGIN);
+        let mut leader = Leader::new(10, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 14);
         assert_eq!(leader.committed(&set), None);
         leader.on_durable(&set, key(2), 12);
@@ -252,7 +289,7 @@ mod tests {
     #[test]
     fn copies_of_older_epochs_commit_nothing() {
         let set = voters(1..=3);
-        let mut leader = Leader::new(10, Instant::ORIGIN);
+        let mut leader = Leader::new(10, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 11);
         leader.on_durable(&set, key(2), 10);
         leader.on_durable(&set, key(3), 10);
@@ -264,7 +301,7 @@ mod tests {
     #[test]
     fn leader_outside_the_voter_set_does_not_count_itself() {
         let set = voters(2..=3);
-        let mut leader = Leader::new(10, Instant::ORIGIN);
+        let mut leader = Leader::new(10, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 14);
         leader.on_durable(&set, key(2), 14);
         assert_eq!(leader.committed(&set), None);
@@ -275,7 +312,7 @@ mod tests {
     #[test]
     fn known_progress_never_falls() {
         let set = voters(1..=1);
-        let mut leader = Leader::new(0, Instant::ORIGIN);
+        let mut leader = Leader::new(0, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 5);
         leader.on_durable(&set, key(1), 3);
         assert_eq!(leader.committed(&set), Some(5));
@@ -283,7 +320,7 @@ mod tests {
 
     #[test]
     fn nobody_commits_nothing() {
-        let leader = Leader::new(0, Instant::ORIGIN);
+        let leader = Leader::new(0, Instant::ORIGIN, vec![]);
         assert_eq!(leader.committed(&VoterSet::default()), None);
     }
 
@@ -291,7 +328,7 @@ mod tests {
     fn majority_is_heard_when_enough_others_are() {
         let set = voters(1..=5);
         let at = |millis| Instant::ORIGIN.plus_millis(millis);
-        let mut leader = Leader::new(0, at(10));
+        let mut leader = Leader::new(0, at(10), vec![]);
         leader.on_heard(&set, key(2), at(50));
         leader.on_heard(&set, key(9), at(80));
         assert_eq!(leader.majority_heard(&set, key(1)), Some(at(10)));
@@ -304,7 +341,7 @@ mod tests {
     #[test]
     fn longest_copy_is_the_first_successor() {
         let set = voters(1..=4);
-        let mut leader = Leader::new(0, Instant::ORIGIN);
+        let mut leader = Leader::new(0, Instant::ORIGIN, vec![]);
         leader.on_durable(&set, key(1), 9);
         leader.on_durable(&set, key(3), 7);
         leader.on_durable(&set, key(2), 5);
@@ -313,7 +350,7 @@ mod tests {
 
     #[test]
     fn observer_catches_up_when_it_holds_the_end_of_its_last_fetch() {
-        let mut leader = Leader::new(0, Instant::ORIGIN);
+        let mut leader = Leader::new(0, Instant::ORIGIN, vec![]);
         let now = |millis: i64| {
             let since = u64::try_from(millis).unwrap();
             (

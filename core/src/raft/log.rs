@@ -1,4 +1,4 @@
-//! The metadata log: an ordinary log that is always flushed, with its own syncs.
+//! Wraps a partition log as the metadata log, which fsyncs every append.
 
 use std::{mem, sync::Arc};
 
@@ -20,17 +20,15 @@ use super::{
     config::{RaftConfig, RaftContext},
     follow::gather,
     synced_mark::SyncedMark,
+    truncate::Cut,
 };
 
-/// Name of the metadata topic.
 const TOPIC: &str = "__cluster_metadata";
 /// How much is read at once when the log is replayed.
 const READ_BYTES: u32 = 1024 * 1024;
 
-/// The log of the quorum.
-///
-/// One sync is under way at a time; what is written meanwhile is covered by the next. It never waits for a sync of data,
-/// nor data for it.
+/// One fsync is in flight at a time, and the next covers all writes made meanwhile. They are independent of the fsyncs of data
+/// partitions.
 #[derive(Debug)]
 pub(super) struct MetadataLog {
     owner: Owner,
@@ -38,38 +36,31 @@ pub(super) struct MetadataLog {
     mark: SyncedMark,
     events: Vec<LogEvent>,
     flush: Option<(OpId, PendingFlush)>,
-    /// No sync before everything below is written: what belongs together shares one.
+    /// The next fsync waits until the log is written up to here, so that related entries share it.
     flush_from: Offset,
-
+    truncation: Option<Cut>,
     replaying: Option<ReadId>,
     next_read: u64,
 }
 
-/// What became of the log.
 #[derive(Debug)]
 pub(super) enum Progress {
-    /// It was opened.
     Opened,
-    /// More of it is durable.
     Flushed,
-    /// A part of it was read.
+    /// A read for the replay has completed.
     Read(Bytes),
-    /// A read went wrong.
     ReadFailed(ReadError),
-    /// A part of it was read for a peer.
+    /// A read for a Fetch request has completed.
     Served(ReadId, Result<FetchSlice, ReadError>),
-    /// The synced mark is lowered: the log may be truncated.
+    /// The lower flushed offset is durable, so the log may be truncated.
     Lowered,
-    /// It is truncated.
     Truncated,
     /// An operation of this wrapper failed.
     Fault(FilePath, StorageFault),
-    /// Something else happened.
     Other(LogEvent),
 }
 
 impl MetadataLog {
-    /// Returns the partition that the log is.
     pub(super) fn partition() -> TopicPartition {
         TopicPartition {
             topic: TopicName::new(TOPIC),
@@ -109,7 +100,7 @@ impl MetadataLog {
             events: Vec::new(),
             flush: None,
             flush_from: 0,
-
+            truncation: None,
             replaying: None,
             next_read: 0,
         }
@@ -124,12 +115,11 @@ impl MetadataLog {
         self.log.is_open()
     }
 
-    /// Returns whether the next append is taken.
     pub(super) const fn is_appendable(&self) -> bool {
         self.log.is_appendable()
     }
 
-    /// Returns the epoch of the last entry, as far as the log itself says.
+    /// Returns the epoch of the last entry, ignoring snapshots.
     pub(super) fn latest_epoch(&self) -> Option<Epoch> {
         self.log.latest_epoch()
     }
@@ -196,7 +186,7 @@ impl MetadataLog {
         self.log.append(&mut cx, batch, epoch).map(|_| ())
     }
 
-    /// Appends a batch that a leader has assigned, as it is.
+    /// Appends a batch with the offsets and epoch that the leader assigned.
     pub(super) fn append_fetched(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -207,34 +197,58 @@ impl MetadataLog {
         self.log.append_as_is(&mut cx, batch).map(|_| ())
     }
 
-    /// Keeps the synced mark from being written until [`MetadataLog::release_mark`].
+    /// Suspends writes of the flushed offset until [`MetadataLog::release_mark`].
     pub(super) const fn hold_mark(&mut self) {
         self.mark.hold();
     }
 
-    /// Lets the synced mark follow the log.
     pub(super) fn release_mark(&mut self, cx: &mut RaftContext<'_>) {
         self.mark.release();
         self.advance_mark(cx);
     }
 
-    /// Starts to lower the synced mark; [`Progress::Lowered`] follows. Records below `to` may still await their fsync or epoch.
+    /// Starts to lower the flushed offset; [`Progress::Lowered`] follows. Records below `to` may still await their fsync or epoch.
     pub(super) fn lower_mark(&mut self, cx: &mut RaftContext<'_>, to: Offset) {
         self.mark.lower(cx.storage, to.min(self.recovery_point()));
     }
 
-    /// Removes every batch that reaches `end` or beyond; the mark must be lowered. [`Progress::Truncated`] follows.
-    pub(super) fn truncate(&mut self, cx: &mut RaftContext<'_>, end: Offset) {
-        self.flush_from = self.flush_from.min(end);
-        self.log
-            .truncate_to(&mut context(cx, &mut self.events), end);
+    /// Lowers the flushed offset for a truncation. Call [`Self::truncate`] on [`Progress::Lowered`].
+    pub(super) fn begin_truncation(&mut self, cx: &mut RaftContext<'_>, truncation: Cut) {
+        assert!(!self.is_truncating(), "truncations overlap");
+        let end = match truncation {
+            Cut::End(end) => end,
+            Cut::All(..) => 0,
+        };
+        self.truncation = Some(truncation);
+        self.lower_mark(cx, end);
     }
 
-    /// Removes everything, so that the log begins at `start`; the mark must be lowered. [`Progress::Truncated`] follows.
-    pub(super) fn restart_at(&mut self, cx: &mut RaftContext<'_>, start: Offset) {
-        self.flush_from = start;
-        self.log
-            .truncate_fully_and_start_at(&mut context(cx, &mut self.events), start);
+    /// Performs the pending truncation; [`Progress::Truncated`] follows.
+    pub(super) fn truncate(&mut self, cx: &mut RaftContext<'_>) {
+        let cx = &mut context(cx, &mut self.events);
+        match self.truncation {
+            Some(Cut::End(end)) => {
+                self.flush_from = self.flush_from.min(end);
+                self.log.truncate_to(cx, end);
+            }
+            Some(Cut::All(id, _)) => {
+                self.flush_from = id.end_offset;
+                self.log.truncate_fully_and_start_at(cx, id.end_offset);
+            }
+            None => unreachable!("no truncation is pending"),
+        }
+    }
+
+    pub(super) const fn is_truncating(&self) -> bool {
+        self.truncation.is_some()
+    }
+
+    pub(super) const fn take_truncation(&mut self) -> Option<Cut> {
+        self.truncation.take()
+    }
+
+    pub(super) fn dir(&self) -> &FilePath {
+        self.log.dir()
     }
 
     /// Moves the log start to the end of a durable snapshot and removes the segments before it.
@@ -259,17 +273,8 @@ impl MetadataLog {
         }
     }
 
-    /// Reads whole batches from `offset` on for a peer; [`Progress::Served`] follows an outcome that is pending.
-    pub(super) fn serve(
-        &mut self,
-        cx: &mut RaftContext<'_>,
-        offset: Offset,
-        max_bytes: u32,
-    ) -> (ReadId, ReadOutcome) {
-        self.begin_read(cx, offset, max_bytes)
-    }
-
-    fn begin_read(
+    /// Reads whole batches from `offset`; [`Progress::Served`] follows a pending read for a peer.
+    pub(super) fn begin_read(
         &mut self,
         cx: &mut RaftContext<'_>,
         offset: Offset,
@@ -327,34 +332,33 @@ impl MetadataLog {
 
     /// Submits a sync of everything written, unless one is under way.
     pub(super) fn flush(&mut self, cx: &mut RaftContext<'_>) {
-        // A truncation may have taken away what was to be waited for.
+        // A truncation may have removed the awaited entries.
         let flush_from = self.flush_from.min(self.log.end());
         if self.flush.is_some() || self.log.written_end() < flush_from {
             return;
         }
         let mut set = FlushSet::default();
-        if let Some(mark) = self.log.flush_set(&mut set) {
+        if let Some(pending) = self.log.flush_set(&mut set) {
             self.mark.join(&mut set.files, &mut set.dirs);
             let op = cx.storage.submit(self.owner, set.into_op());
-            self.flush = Some((op, mark));
+            self.flush = Some((op, pending));
         }
     }
 
-    /// Takes a completion and says what followed from it, in order.
     pub(super) fn on_completion(
         &mut self,
         cx: &mut RaftContext<'_>,
         completion: Completion,
     ) -> Vec<Progress> {
         let mut progress = Vec::new();
-        if let Some((op, mark)) = self.flush
+        if let Some((op, pending)) = self.flush
             && op == completion.id
         {
             self.flush = None;
             match completion.result {
                 Ok(_) => {
                     self.log
-                        .flush_done(&mut context(cx, &mut self.events), mark);
+                        .flush_done(&mut context(cx, &mut self.events), pending);
                     self.advance_mark(cx);
                     progress.push(Progress::Flushed);
                 }
@@ -376,13 +380,12 @@ impl MetadataLog {
         progress
     }
 
-    /// The mark is the log's recovery point, which waits for epochs and indexes as well as for records.
+    /// Checkpoints the log's recovery point, which waits for epochs and indexes as well as for records.
     fn advance_mark(&mut self, cx: &mut RaftContext<'_>) {
         let synced = self.log.recovery_point();
         self.mark.advance(cx.storage, cx.now, synced);
     }
 
-    /// Takes what the log said since the last time.
     pub(super) fn take_progress(&mut self, cx: &mut RaftContext<'_>) -> Vec<Progress> {
         let mut progress = Vec::new();
         for event in mem::take(&mut self.events) {

@@ -1,236 +1,116 @@
-//! Changes of the voter set (KIP-853).
-//!
-//! A voter set takes effect when it is appended. The leader changes one voter at a time, and only after it has committed both
-//! the previous change and an entry of its own epoch, so any two majorities that can act overlap.
+//! Tracks the latest and the committed voter set, and this replica's status in them.
 
-use crate::{
-    ids::{NodeId, Offset},
-    planted::Planted,
-    protocol::ErrorCode,
-    time::Instant,
-};
+use super::{ReplicaKey, VoterSet};
+use crate::ids::Offset;
 
-use super::{
-    Phase, Raft,
-    config::RaftContext,
-    control::ControlRecord,
-    entry::Content,
-    refusal::Refusal,
-    role::Role,
-    voters::{Endpoint, ReplicaKey, VoterSet},
-};
-
-/// Settings beyond those of the public [`RaftConfig`](super::RaftConfig).
-#[derive(Debug, Default)]
-pub(crate) struct PeerSettings {
-    /// This node's controller listeners.
-    pub(crate) endpoints: Vec<Endpoint>,
-    /// Placeholder ids, all negative, under which the host dials `controller.quorum.bootstrap.servers`.
-    pub(crate) bootstrap_servers: Vec<NodeId>,
-    /// The bootstrap servers that must confirm an empty log before this node bootstraps a cluster.
-    pub(crate) witnesses: Vec<NodeId>,
-    /// `controller.quorum.fetch.snapshot.max.bytes`.
-    pub(crate) snapshot_chunk_bytes: Option<u32>,
-    /// An entry of the log directory that shows it has been part of a cluster. Such a node never helps to bootstrap one.
-    pub(crate) cluster_data: Option<String>,
-    /// A corrupt log was set aside, which explains an empty one. Until it has fetched the voters, this node is no candidate.
-    pub(crate) was_reset: bool,
-}
-
-/// What this replica knows about its own membership, apart from the voter set.
 #[derive(Debug, Default)]
 pub(super) struct Membership {
+    /// The latest voter set in the log, committed or not; the configured one until the log has one.
+    voters: VoterSet,
+    committed: Option<VoterSet>,
+    /// Whether the log or a snapshot contains a voter set.
+    has_voters: bool,
     /// The offset of the latest voter set, if that removed this replica.
-    pub(super) removed_at: Option<Offset>,
+    removed_at: Option<Offset>,
     /// The leader's high watermark when this replica began to fetch into an empty log. A voter set below it that lists this
     /// replica proves that the replica lost its log.
-    pub(super) history_end: Offset,
+    history_end: Offset,
     /// Whether a leader has confirmed that this replica, whose log is empty, is not a voter.
     is_confirmed_new: bool,
-    /// Whether this replica has led, or heard from a leader, since its start.
-    pub(super) has_had_leader: bool,
+    /// Whether this replica has led, or fetched from a leader, since its start.
+    has_had_leader: bool,
     /// Whether the voter set may have changed since the host last looked.
-    pub(super) has_changed: bool,
+    has_changed: bool,
 }
 
-impl Raft {
-    /// Must be called before [`Self::start`].
-    pub(crate) fn configure_peers(&mut self, settings: PeerSettings) {
-        self.peers = settings;
-    }
-
-    /// Returns where this node listens, which the voter set may not reflect yet.
-    pub(crate) fn local_endpoints(&self) -> &[Endpoint] {
-        match self.voters.get(self.local.key.id) {
-            Some(voter) if self.peers.endpoints.is_empty() => &voter.endpoints,
-            _ => &self.peers.endpoints,
+impl Membership {
+    pub(super) fn new(voters: VoterSet) -> Self {
+        Self {
+            voters,
+            ..Self::default()
         }
     }
 
-    /// Returns whether this replica has won its epoch, even if it has committed nothing in it.
-    pub(crate) const fn is_elected(&self) -> bool {
-        matches!(self.phase, Phase::Running)
-            && !self.is_closing
-            && matches!(&self.role, Role::Leader(leader) if leader.has_begun)
+    pub(super) const fn voters(&self) -> &VoterSet {
+        &self.voters
     }
 
-    /// Returns whether this replica leads, or has everything that its leader reported as committed.
-    pub(crate) fn is_current(&self) -> bool {
-        let reported = self.following.high_watermark;
-        self.is_leader()
-            || self.has_voters
-                && !self.is_closing
-                && reported.is_some_and(|end| end > 0 && self.high_watermark >= end)
+    pub(super) const fn has_voters(&self) -> bool {
+        self.has_voters
     }
 
-    /// Returns whether this leader has committed its epoch and the previous change.
-    pub(crate) fn may_change_voters(&self) -> bool {
-        self.is_leader()
-            && matches!(&self.role, Role::Leader(leader) if leader.is_settled(self.high_watermark))
+    pub(super) const fn removed_at(&self) -> Option<Offset> {
+        self.removed_at
     }
 
-    /// Returns whether a replica is this leader, or has fetched from it within the fetch timeout.
-    pub(crate) fn is_fetching(&self, replica: ReplicaKey, now: Instant) -> bool {
-        self.recent_end(replica, now).is_some()
+    pub(super) const fn history_end(&self) -> Offset {
+        self.history_end
     }
 
-    /// Returns whether a replica is fetching and has every committed entry.
-    pub(crate) fn has_caught_up(&self, replica: ReplicaKey, now: Instant) -> bool {
-        self.recent_end(replica, now) >= Some(self.high_watermark)
+    pub(super) const fn is_confirmed_new(&self) -> bool {
+        self.is_confirmed_new
     }
 
-    /// Returns whether a voter has let a whole fetch timeout of this epoch pass.
-    pub(crate) fn is_silent(&self, voter: NodeId, now: Instant) -> bool {
-        matches!(&self.role, Role::Leader(leader) if self.timing.fetch_end(leader.heard_of(voter)) <= now)
+    pub(super) const fn has_had_leader(&self) -> bool {
+        self.has_had_leader
     }
 
-    fn recent_end(&self, replica: ReplicaKey, now: Instant) -> Option<Offset> {
-        let Role::Leader(leader) = &self.role else {
-            return None;
-        };
-        if replica == self.local.key {
-            return Some(self.log.end());
-        }
-        let fetched = leader.progress(replica)?;
-        (now < self.timing.fetch_end(fetched.heard)).then_some(fetched.end)
-    }
-
-    /// Appends a voter set and returns the new log end. Requires [`Self::may_change_voters`].
-    pub(crate) fn change_voters(&mut self, cx: &mut RaftContext<'_>, voters: VoterSet) -> Offset {
-        assert!(
-            self.may_change_voters() || cx.planted.has(Planted::B39),
-            "voter changes overlap"
-        );
-        let only_in = |one: &VoterSet, other: &VoterSet| {
-            one.iter()
-                .filter(|voter| !other.contains(voter.key()))
-                .count()
-        };
-        assert!(
-            !voters.is_empty()
-                && only_in(&voters, &self.voters) + only_in(&self.voters, &voters) <= 1,
-            "a change adds or removes at most one voter, and never the last"
-        );
-        let offset = self.log.end();
-        if let Role::Leader(leader) = &mut self.role {
-            leader.on_voters_changed(&voters, offset);
-        }
-        self.set_voters(voters.clone(), offset);
-        let appended =
-            self.append_content(cx, Content::Control(vec![ControlRecord::Voters(voters)]));
-        self.finish(cx, appended.map(|_| ()));
-        self.log.end()
+    pub(super) const fn committed(&self) -> Option<&VoterSet> {
+        self.committed.as_ref()
     }
 
     /// Puts the voter set at `offset` of the log into effect.
-    pub(super) fn set_voters(&mut self, voters: VoterSet, offset: Offset) {
-        let local = self.local.key;
+    pub(super) fn append(&mut self, voters: VoterSet, offset: Offset, local: ReplicaKey) {
         let is_removed = self.has_voters && self.voters.contains(local) && !voters.contains(local);
-        self.membership.removed_at = is_removed.then_some(offset);
+        self.removed_at = is_removed.then_some(offset);
         self.voters = voters;
         self.has_voters = true;
-        self.membership.has_changed = true;
+        self.has_changed = true;
     }
 
-    /// Returns whether the voter set may have changed since the last call. The sets that a start replays are skipped.
-    pub(crate) fn take_voters_changed(&mut self) -> bool {
-        matches!(self.phase, Phase::Running)
-            && self.has_voters
-            && std::mem::take(&mut self.membership.has_changed)
+    pub(super) fn commit(&mut self, voters: VoterSet) {
+        assert!(self.has_voters, "committed a voter set before its append");
+        self.committed = Some(voters);
     }
 
-    /// Returns whether this replica may stand for election. A removed voter may until its removal is committed, because it could
-    /// be the only replica with a log that can win. Its own vote and log do not count.
-    pub(super) fn is_voter(&self) -> bool {
-        let is_listed = self.voters.contains(self.local.key)
-            || self.membership.removed_at >= Some(self.high_watermark);
-        is_listed && !self.is_superseded()
-    }
-
-    /// Adapts the role after this replica has entered or left the voter set.
-    pub(super) fn align_role(&mut self, cx: &RaftContext<'_>) {
-        match (&self.role, self.is_voter()) {
-            // The fetch loop goes on undisturbed.
-            (&Role::Follower { leader }, false) => {
-                self.role = Role::Observer {
-                    leader: Some(leader),
-                }
-            }
-            (
-                &Role::Observer {
-                    leader: Some(leader),
-                },
-                true,
-            ) => self.role = Role::Follower { leader },
-            (Role::Leader(_), false) => self.resign(cx),
-            (Role::Resigned, false) if !self.is_end_told() => {}
-            (Role::Observer { .. }, true)
-            | (
-                Role::Unattached { .. }
-                | Role::Prospective { .. }
-                | Role::Candidate { .. }
-                | Role::Resigned,
-                false,
-            ) => {
-                self.enter(cx, self.waiting_role());
-            }
-            (Role::Observer { .. }, false) | (_, true) => {}
-        }
-    }
-
-    /// Returns whether the leader must confirm that this replica is no voter before it stores anything. The voter set that
-    /// lists it may lie beyond the first fetch, and after a restart a partial log would pass for a complete one.
-    pub(super) fn needs_confirmation(&self) -> bool {
-        self.is_empty() && !self.ballot.latest().is_founder && !self.membership.is_confirmed_new
-    }
-
-    /// Takes the leader's response to a pre-vote, whose error code says whether its voter set lists this replica.
-    pub(super) fn on_confirmation(
+    /// Reverts to the latest uncommitted voter set below `end`, or else the committed one, or else the configured one.
+    pub(super) fn truncate(
         &mut self,
-        cx: &RaftContext<'_>,
-        leader: NodeId,
-        error: ErrorCode,
-    ) -> Result<(), Refusal> {
-        match error {
-            ErrorCode::None => return Err(self.emptied()),
-            ErrorCode::InconsistentVoterSet => self.membership.is_confirmed_new = true,
-            _ => self.retry_later(cx, leader),
-        }
-        Ok(())
+        end: Offset,
+        latest: Option<VoterSet>,
+        configured: &VoterSet,
+    ) {
+        let known = latest.or_else(|| self.committed.clone());
+        self.has_voters = known.is_some();
+        self.voters = known.unwrap_or_else(|| configured.clone());
+        self.removed_at.take_if(|at| *at >= end);
+        self.has_changed = true;
     }
 
-    const fn emptied(&self) -> Refusal {
-        Refusal::Emptied {
-            node: self.local.key.id,
-            directory: self.local.key.directory,
+    /// Loads a snapshot's voter set. `keeps_stale` is a planted bug.
+    pub(super) fn restore(&mut self, voters: VoterSet, keeps_stale: bool) {
+        if !(keeps_stale && self.has_voters) {
+            self.voters = voters.clone();
         }
+        self.committed = Some(voters);
+        self.removed_at = None;
+        self.has_voters = true;
+        self.has_changed = true;
     }
 
-    /// Rejects a fetched voter set at `offset` which shows that this replica was a voter before its log was emptied.
-    pub(super) fn check_voters(&self, voters: &VoterSet, offset: Offset) -> Result<(), Refusal> {
-        if offset < self.membership.history_end && voters.contains(self.local.key) {
-            return Err(self.emptied());
-        }
-        Ok(())
+    pub(super) fn take_changed(&mut self) -> bool {
+        self.has_voters && std::mem::take(&mut self.has_changed)
+    }
+
+    pub(super) fn on_fetch_into_empty_log(&mut self, high_watermark: Option<Offset>) {
+        self.history_end = high_watermark.unwrap_or(0).max(1);
+    }
+
+    pub(super) const fn confirm_new(&mut self) {
+        self.is_confirmed_new = true;
+    }
+
+    pub(super) const fn on_leader_seen(&mut self) {
+        self.has_had_leader = true;
     }
 }

@@ -1,8 +1,7 @@
-//! What the replicas of the quorum say to each other, in types: every request is a question to one replica, every reply answers
-//! one request.
+//! Defines the requests and responses between quorum replicas.
 //!
-//! The forms are those of Kafka's messages Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot for the one partition
-//! of the metadata log; [`wire`](super::wire) converts them.
+//! They mirror Kafka's Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch and FetchSnapshot for the single metadata partition;
+//! [`wire`](super::wire) converts them.
 
 use crate::{
     ids::{Epoch, NodeId, Offset},
@@ -15,17 +14,17 @@ use super::{
     voters::{Endpoint, ReplicaKey},
 };
 
-/// A call that this replica made: the number under which its reply counts.
+/// The correlation id of an outbound request.
 ///
-/// The first number of an incarnation is drawn, so that the reply to a call of an earlier one answers nothing.
+/// Each incarnation starts at a random id, so that responses to an earlier incarnation match no request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct CallId(pub u64);
 
-/// The host's name for a peer's request that waits for its reply; unique within an incarnation.
+/// The host's id for an inbound request that awaits its response; unique within an incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PeerTicket(pub u64);
 
-/// A call will not be answered: the link broke, or could not be made.
+/// A request will get no response, because the connection broke or could not be established.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkLost;
 
@@ -38,118 +37,118 @@ pub struct LogPosition {
     pub end: Offset,
 }
 
-/// A question to one replica.
+/// A request to one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerRequest {
-    /// A candidate asks for a vote, or whether it would get one.
+    /// Requests a vote or a pre-vote.
     Vote(VoteRequest),
-    /// A new leader says so.
+    /// Announces a new leader.
     BeginQuorumEpoch(BeginQuorumEpochRequest),
-    /// A leader leads no more.
+    /// Announces the leader's resignation.
     EndQuorumEpoch(EndQuorumEpochRequest),
-    /// A replica asks for what follows its copy, and promises that its copy is durable.
+    /// Requests entries from the fetch offset, and guarantees that the sender has fsynced all earlier ones.
     Fetch(FetchLogRequest),
-    /// A replica asks for a piece of a snapshot.
+    /// Requests a chunk of a snapshot.
     FetchSnapshot(FetchSnapshotRequest),
 }
 
-/// See [`PeerRequest::Vote`].
+/// A candidate's request for a vote or a pre-vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoteRequest {
     /// The cluster that the candidate belongs to, once it knows.
     pub cluster_id: Option<String>,
-    /// Who is asked; the directory is zero where the candidate does not know it.
+    /// The recipient; its directory id is zero if the candidate does not know it.
     pub voter: Option<ReplicaKey>,
-    /// Who asks.
+    /// The replica that requests the vote.
     pub candidate: ReplicaKey,
-    /// The epoch of the vote; of a pre-vote the candidate's present one.
+    /// The election's epoch; in a pre-vote, the candidate's current epoch.
     pub epoch: Epoch,
-    /// The candidate's log.
+    /// The candidate's last epoch and log end offset.
     pub last: LogPosition,
-    /// Nothing is promised and no epoch begins (KIP-996).
+    /// A pre-vote is not binding and starts no epoch (KIP-996).
     pub is_pre_vote: bool,
 }
 
-/// See [`PeerRequest::BeginQuorumEpoch`].
+/// A leader's announcement of its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BeginQuorumEpochRequest {
     /// The leader's cluster, once it knows.
     pub cluster_id: Option<String>,
-    /// Who is told.
+    /// The intended recipient.
     pub voter: Option<ReplicaKey>,
-    /// The leader.
+    /// The new leader's node id.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The epoch that begins.
     pub epoch: Epoch,
-    /// Where it listens.
+    /// The leader's listeners.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// See [`PeerRequest::EndQuorumEpoch`].
+/// A leader's announcement that it has resigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndQuorumEpochRequest {
     /// The leader's cluster.
     pub cluster_id: Option<String>,
-    /// The leader that was.
+    /// The resigning leader.
     pub leader: NodeId,
-    /// Its epoch.
+    /// The epoch that ends.
     pub epoch: Epoch,
-    /// Who should stand for election, the one with the longest copy first.
+    /// The preferred successors, longest log first.
     pub preferred: Vec<ReplicaKey>,
     /// Where the leader listens.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// See [`PeerRequest::Fetch`].
+/// A Fetch request for the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchLogRequest {
     /// The replica's cluster, once it knows.
     pub cluster_id: Option<String>,
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaKey,
-    /// The epoch that it knows.
+    /// The sender's current epoch.
     pub epoch: Epoch,
-    /// Its log: everything before is durable there.
+    /// The last fetched epoch and the fetch offset. The sender has fsynced all earlier entries.
     pub fetch: LogPosition,
-    /// The high watermark that it knows (KIP-1166); none when it cannot say, so that no change of it is worth an answer.
+    /// The sender's high watermark (KIP-1166). With `None`, a change of the high watermark does not complete the fetch.
     pub high_watermark: Option<Offset>,
-    /// How long it waits for news.
+    /// How long the leader may delay the response.
     pub max_wait_ms: u64,
-    /// How much it takes.
+    /// The size limit of the response's records.
     pub max_bytes: u32,
 }
 
-/// See [`PeerRequest::FetchSnapshot`].
+/// A request for one chunk of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchSnapshotRequest {
     /// The replica's cluster, once it knows.
     pub cluster_id: Option<String>,
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaKey,
-    /// The epoch that it knows.
+    /// The sender's current epoch.
     pub epoch: Epoch,
-    /// Which snapshot.
+    /// The snapshot to read.
     pub snapshot: SnapshotId,
-    /// The first byte.
+    /// The byte position to read from.
     pub position: u64,
-    /// How much it takes.
+    /// The size limit of the chunk.
     pub max_bytes: u32,
 }
 
-/// An answer, with what its sender knows of the quorum.
+/// A response, with the sender's current epoch and leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerReply {
-    /// Whether the request was taken.
+    /// The error code, if the request was rejected.
     pub error: ErrorCode,
-    /// The sender's epoch; none where the request did not get as far as that.
+    /// The sender's epoch; `None` with a top-level error.
     pub epoch: Option<Epoch>,
     /// The leader of that epoch, where the sender knows it.
     pub leader: Option<NodeId>,
-    /// The rest.
+    /// The fields specific to the API.
     pub body: ReplyBody,
 }
 
-/// What an answer says beside the quorum's state.
+/// The API-specific part of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplyBody {
     /// To [`PeerRequest::Vote`].
@@ -167,25 +166,25 @@ pub enum ReplyBody {
     FetchSnapshot(SnapshotPiece),
 }
 
-/// What a leader answers to a fetch.
+/// The body of a Fetch response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchLogReply {
-    /// The leader's high watermark; none when it knows none yet in its epoch.
+    /// The leader's high watermark, if the response carries one.
     pub high_watermark: Option<Offset>,
     /// The leader's log start.
     pub log_start: Offset,
-    /// What to do.
+    /// Records, a diverging epoch or a snapshot id.
     pub news: FetchNews,
 }
 
-/// What a fetching replica learns.
+/// The result of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FetchNews {
-    /// Whole batches that follow its copy; none of them when there is nothing new. A reply that was received holds bytes only.
+    /// Whole batches from the fetch offset, possibly none. A received response contains no file ranges.
     Records(Vec<Part>),
-    /// Its copy is not the leader's: the largest epoch up to its own that the leader has, and where that ends there.
+    /// The logs diverge: the leader's largest epoch at or below the last fetched epoch, and its end offset.
     Diverging(LogPosition),
-    /// What follows its copy is gone from the leader's log: this snapshot holds it.
+    /// The leader's log no longer covers the fetch offset, so the replica must fetch this snapshot.
     Snapshot(SnapshotId),
 }
 
@@ -195,21 +194,21 @@ impl Default for FetchNews {
     }
 }
 
-/// A piece of a snapshot.
+/// A chunk of a snapshot: the body of a FetchSnapshot response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotPiece {
-    /// Which snapshot.
+    /// The snapshot that the chunk belongs to.
     pub snapshot: SnapshotId,
-    /// Size of the whole.
+    /// The size of the whole snapshot in bytes.
     pub size: u64,
-    /// The first byte of this piece.
+    /// The byte position of this chunk.
     pub position: u64,
-    /// The piece. A reply that was received holds bytes only.
+    /// The chunk's data. A received response contains no file ranges.
     pub bytes: Vec<Part>,
 }
 
 impl PeerRequest {
-    /// Returns the cluster that the sender belongs to, where it says.
+    /// Returns the sender's cluster id, if the request has one.
     #[must_use]
     pub fn cluster_id(&self) -> Option<&str> {
         let cluster_id = match self {
@@ -222,7 +221,7 @@ impl PeerRequest {
         cluster_id.as_deref()
     }
 
-    /// Returns the body of an answer that says nothing.
+    /// Returns an empty response body for this request's API.
     #[must_use]
     pub fn empty_body(&self) -> ReplyBody {
         match self {

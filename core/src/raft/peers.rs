@@ -1,4 +1,4 @@
-//! The peers' side of a replica: requests in, replies out, calls out, replies in.
+//! Dispatches requests and responses between this replica and its peers.
 
 use crate::{ids::NodeId, protocol::ErrorCode};
 
@@ -6,7 +6,6 @@ use super::{
     Phase, Raft,
     calls::{Call, CallKind},
     config::RaftContext,
-    event::RaftEvent,
     messages::{CallId, LinkLost, PeerReply, PeerRequest, PeerTicket, ReplyBody},
     refusal::Refusal,
     role::Role,
@@ -15,8 +14,8 @@ use super::{
 use crate::ids::{Epoch, Uuid};
 
 impl Raft {
-    /// Takes a peer's request; [`Raft::poll_reply`] hands out the reply under the same ticket, at once or when what it
-    /// promises is durable, or when there is news to tell.
+    /// Handles a peer's request. [`Raft::poll_reply`] returns the response under the same ticket: immediately, once a vote is
+    /// durable, or when a delayed fetch completes.
     pub fn on_peer_request(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -25,10 +24,10 @@ impl Raft {
     ) {
         let is_stranger = request
             .cluster_id()
-            .zip(self.cluster_id.as_deref())
+            .zip(self.config.cluster_id.as_deref())
             .is_some_and(|(theirs, own)| theirs != own);
-        let is_up = matches!(self.phase, Phase::Running) && self.founding.is_none();
-        let error = if !is_up || self.is_closing {
+        let is_up = matches!(self.phase, Phase::Running) && !self.bootstrap.is_active();
+        let error = if !is_up || self.lifecycle.is_closing() {
             Some(ErrorCode::BrokerNotAvailable)
         } else if is_stranger {
             Some(ErrorCode::InconsistentClusterId)
@@ -38,14 +37,14 @@ impl Raft {
             None
         };
         if let Some(error) = error {
-            // Before the loading is over not even the epoch is known.
+            // The epoch is unknown until loading has finished.
             let reply = PeerReply {
                 error,
                 epoch: None,
                 leader: None,
                 body: request.empty_body(),
             };
-            self.replies.push_back((ticket, reply));
+            self.outbox.respond(ticket, reply);
             return;
         }
         let taken = match request {
@@ -70,8 +69,7 @@ impl Raft {
         self.finish(cx, taken);
     }
 
-    /// Takes the reply to a call, or learns that there will be none. Replies to calls that are no longer waited for change
-    /// nothing.
+    /// Handles a response or a lost connection. Ignored unless the request is still in flight.
     pub fn on_peer_reply(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -95,22 +93,21 @@ impl Raft {
         self.finish(cx, taken);
     }
 
-    /// Takes the oldest reply not taken yet.
+    /// Returns the next response to send.
     pub fn poll_reply(&mut self) -> Option<(PeerTicket, PeerReply)> {
-        self.replies.pop_front()
+        self.outbox.poll_reply()
     }
 
-    /// Takes the oldest call not taken yet: to be sent to that node, its reply to be handed in under that number.
+    /// Returns the next request to send, with its destination and the id to pass to [`Raft::on_peer_reply`].
     pub fn poll_send(&mut self) -> Option<(NodeId, CallId, PeerRequest)> {
-        self.sends.pop_front()
+        self.calls.poll_send()
     }
 
-    /// Tells which cluster this node belongs to, once the committed records say so and the host has made it durable.
+    /// Sets the cluster id, once it is committed and the host has persisted it.
     pub fn join_cluster(&mut self, cluster_id: String) {
-        self.cluster_id.get_or_insert(cluster_id);
+        self.config.cluster_id.get_or_insert(cluster_id);
     }
 
-    /// Makes a call.
     pub(super) fn send(
         &mut self,
         cx: &RaftContext<'_>,
@@ -122,15 +119,14 @@ impl Raft {
             .now
             .instant
             .plus_millis(self.config.request_timeout_ms.max(1));
-        let id = self.calls.open(to, kind, due);
-        self.sends.push_back((to, id, request));
+        self.calls.send(to, kind, due, request);
     }
 
-    /// Makes an answer with what this replica knows of the quorum.
+    /// Builds a response with the current epoch and leader.
     pub(super) const fn reply(&self, error: ErrorCode, body: ReplyBody) -> PeerReply {
         PeerReply {
             error,
-            epoch: Some(self.epoch),
+            epoch: Some(self.epoch()),
             leader: self.leader_id(),
             body,
         }
@@ -138,10 +134,10 @@ impl Raft {
 
     pub(super) fn answer(&mut self, ticket: PeerTicket, error: ErrorCode, body: ReplyBody) {
         let reply = self.reply(error, body);
-        self.replies.push_back((ticket, reply));
+        self.outbox.respond(ticket, reply);
     }
 
-    /// Returns whether a request means this replica; a directory of zero is one that the sender does not know.
+    /// Returns whether a key identifies this replica. A zero directory id matches any directory.
     pub(super) fn is_local(&self, asked: ReplicaKey) -> bool {
         let local = self.local.key;
         asked.id == local.id
@@ -154,17 +150,17 @@ impl Raft {
         call: Call,
         reply: PeerReply,
     ) -> Result<(), Refusal> {
-        let before = self.epoch;
+        let before = self.epoch();
         if let Some(epoch) = reply.epoch {
             let node = self.local.key.id;
-            // A leader persists its vote before any peer hears of its epoch.
-            let never_led = epoch > self.epoch
-                || epoch == self.epoch && self.ballot.latest().voted != Some(self.local.key);
-            if reply.leader == Some(node) && never_led && !self.has_voters {
+            // A leader persists its vote before any peer learns of its epoch.
+            let never_led = epoch > self.epoch()
+                || epoch == self.epoch() && self.ballot.latest().voted != Some(self.local.key);
+            if reply.leader == Some(node) && never_led && !self.membership.has_voters() {
                 return self.on_named_as_leader(cx, call.to, epoch);
             }
             let is_follower = self.role.may_follow();
-            // Whoever is looking past a leader is not sent back to it by those who have not noticed yet.
+            // A prospective voter must not return to its timed-out leader just because a peer still reports it.
             let is_known = matches!(
                 self.role,
                 Role::Prospective {
@@ -172,10 +168,10 @@ impl Raft {
                     ..
                 }
             );
-            let leader = reply.leader.filter(|_| epoch > self.epoch || !is_known);
+            let leader = reply.leader.filter(|_| epoch > self.epoch() || !is_known);
             self.learn(cx, epoch, leader);
-            // The role that made the call is over.
-            if self.epoch != before || self.role.may_follow() != is_follower {
+            // The role that sent the request has ended.
+            if self.epoch() != before || self.role.may_follow() != is_follower {
                 return Ok(());
             }
         }
@@ -189,14 +185,14 @@ impl Raft {
                 Ok(())
             }
             (CallKind::End, ReplyBody::EndQuorumEpoch) => {
-                self.on_end_reply(cx, from);
+                self.on_end_reply(from);
                 Ok(())
             }
-            // The leader sends nothing to observers, so only a pre-vote tells it of this one's later epoch.
+            // The leader sends nothing to observers, so it can learn this one's later epoch only from a pre-vote.
             (CallKind::Fetch, ReplyBody::Fetch(_))
                 if error == ErrorCode::UnknownLeaderEpoch
                     && reply.leader.is_some()
-                    && self.role == (Role::Observer { leader: None }) =>
+                    && matches!(self.role, Role::Observer(None)) =>
             {
                 self.ask_for_vote(cx, from, true);
                 Ok(())
@@ -207,15 +203,8 @@ impl Raft {
             (CallKind::FetchSnapshot, ReplyBody::FetchSnapshot(piece)) => {
                 self.on_snapshot_piece(cx, from, error, piece)
             }
-            // An answer to something else than was asked is none.
-            (
-                CallKind::Vote
-                | CallKind::Begin
-                | CallKind::End
-                | CallKind::Fetch
-                | CallKind::FetchSnapshot,
-                _,
-            ) => {
+            // A response of the wrong type is treated as lost.
+            _ => {
                 self.on_silence(cx, call);
                 Ok(())
             }
@@ -242,9 +231,13 @@ impl Raft {
         Ok(())
     }
 
-    /// A call was not answered: it is made again after a pause, if the role still wants it.
+    /// Backs off after a request got no response. The role decides whether to retry.
     pub(super) fn on_silence(&mut self, cx: &RaftContext<'_>, call: Call) {
-        self.following.is_retry |= call.kind == CallKind::Fetch;
+        if call.kind == CallKind::Fetch
+            && let Some(follower) = self.role.follower_mut()
+        {
+            follower.on_fetch_lost();
+        }
         self.retry_later(cx, call.to);
     }
 
@@ -253,39 +246,9 @@ impl Raft {
         self.calls.quiet(peer, cx.now.instant.plus_millis(pause));
     }
 
-    /// Says once that a peer and this node do not take each other for what they are.
-    pub(super) fn warn_of(&mut self, peer: NodeId, error: ErrorCode) {
-        if !self.warned.insert((peer, error)) {
-            return;
-        }
-        let what = match error {
-            ErrorCode::InconsistentClusterId => "belongs to another cluster",
-            ErrorCode::InvalidVoterKey => {
-                "has a different directory id than the voter set records: its disk was wiped or replaced"
-            }
-            ErrorCode::InconsistentVoterSet => {
-                "does not recognise this node and its directory id as a voter"
-            }
-            _ => "rejects this node",
-        };
-        let peer = if peer.0 < 0 {
-            "a bootstrap server".to_owned()
-        } else {
-            format!("node {peer}")
-        };
-        let remedy = if error == ErrorCode::InvalidVoterKey {
-            "it does not vote until it has caught up and replaced its entry"
-        } else {
-            "check the controller.quorum settings and the disks of both nodes"
-        };
-        self.events.push_back(RaftEvent::Warning {
-            message: format!("{peer} {what} ({error}); {remedy}"),
-        });
-    }
-
-    /// Ends the handling of an input: what has become possible by it is done.
+    /// Runs after every input: fails on an error, and otherwise does the work that the input unblocked.
     pub(super) fn finish(&mut self, cx: &mut RaftContext<'_>, taken: Result<(), Refusal>) {
-        self.woken_at = cx.now.instant;
+        self.timing.on_input(cx.now.instant);
         let done = taken.and_then(|()| self.go_on(cx));
         if let Err(refusal) = done {
             self.fail(&refusal);
@@ -296,7 +259,7 @@ impl Raft {
         if !matches!(self.phase, Phase::Running) {
             return Ok(());
         }
-        if !self.is_closing {
+        if !self.lifecycle.is_closing() {
             self.maybe_lead(cx)?;
             self.drain_log(cx)?;
             self.align_role(cx);

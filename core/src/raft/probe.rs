@@ -1,4 +1,4 @@
-//! What white-box checkers may see.
+//! Exposes a replica's internal state to white-box checkers.
 
 use crate::ids::{Epoch, NodeId, Offset};
 
@@ -9,7 +9,7 @@ use super::{Raft, role::Role, snapshot::SnapshotId, voters::ReplicaKey};
 pub struct RaftProbe {
     /// The role, by Kafka's name.
     pub role: &'static str,
-    /// The present epoch.
+    /// The current epoch.
     pub epoch: Epoch,
     /// The epoch of the durable vote.
     pub voted_epoch: Epoch,
@@ -30,7 +30,7 @@ pub struct RaftProbe {
 }
 
 impl Raft {
-    /// Returns up to where this leader counts the copy of each voter, its own included; nothing where it does not lead.
+    /// Returns each voter's flushed offset as the leader knows it, including its own. Empty in other roles.
     #[must_use]
     pub fn counted_ends(&self) -> Vec<(NodeId, Offset)> {
         let Role::Leader(leader) = &self.role else {
@@ -39,20 +39,20 @@ impl Raft {
         leader.counted_ends()
     }
 
-    /// Returns what a checker may see.
+    /// Returns the replica's current state.
     #[must_use]
     pub fn probe(&self) -> RaftProbe {
         let durable = self.ballot.durable();
         RaftProbe {
             role: self.role.name(),
-            epoch: self.epoch,
+            epoch: self.epoch(),
             voted_epoch: durable.epoch,
             voted: durable.voted,
             leader: self.leader_id(),
             log_start: self.log.start(),
             log_end: self.log.end(),
             flushed_end: self.log.flushed_end(),
-            high_watermark: self.high_watermark,
+            high_watermark: self.high_watermark(),
             latest_snapshot: self.snapshots.latest(),
         }
     }

@@ -1,9 +1,8 @@
-//! What a replica must never forget about elections: the content of the file `quorum-state`.
+//! Encodes and decodes the `quorum-state` file.
 //!
-//! Epoch, leader and vote are one record in one file that is replaced as a whole, so that no crash can separate them
-//! (a vote with the wrong epoch is a second vote). The form is that of Kafka's `quorum-state`, data version 1, on one line.
-//! Behind Kafka's five fields, whose reader skips fields that it does not know, stand a mark of founding voters and a checksum: a flipped digit of an
-//! epoch is still a number, and a damaged vote must be refused instead of believed.
+//! Epoch, leader and vote are replaced together, so that no crash can separate them: a vote with the wrong epoch is a second vote.
+//! The format is Kafka's data version 1, on one line. Kafka's reader skips unknown fields, so two follow its five: a flag for
+//! bootstrap voters, and a checksum, because an epoch with a flipped digit would still parse.
 
 use std::fmt::Write as _;
 
@@ -11,10 +10,8 @@ use crate::ids::{Epoch, NodeId, Uuid};
 
 use super::voters::ReplicaKey;
 
-/// Name of the file, in the metadata log's folder.
 pub(super) const FILE_NAME: &str = "quorum-state";
 
-/// No valid file is larger.
 pub(super) const FILE_LEN_MAX: u32 = 512;
 
 /// The durable part of an election.
@@ -26,13 +23,12 @@ pub(super) struct ElectionState {
     pub(super) leader: Option<NodeId>,
     /// The one replica that got this replica's vote in this epoch.
     pub(super) voted: Option<ReplicaKey>,
-    /// This replica has voted in the election that founds the cluster, and knows no voters from the log yet: its empty log is
-    /// no loss. An empty log without this mark may be all that is left of a copy that counted.
+    /// This replica voted in the bootstrap election and has no voter set in its log yet, so an empty log is expected. Without this
+    /// flag, an empty log may have lost acknowledged entries.
     pub(super) is_founder: bool,
 }
 
 impl ElectionState {
-    /// Writes the content of the file.
     #[must_use]
     pub(super) fn encode(&self) -> String {
         let voted = self.voted.map_or(NOBODY, |voted| voted.id.0);
@@ -52,11 +48,10 @@ impl ElectionState {
         text
     }
 
-    /// Reads the content of the file. Only what [`ElectionState::encode`] writes, byte for byte, is accepted; a line
-    /// end may follow.
+    /// Accepts only the exact output of [`ElectionState::encode`], with an optional line end.
     ///
     /// # Errors
-    /// Says what is wrong with the content.
+    /// The content is corrupt, or was written by Kafka or another release.
     pub(super) fn decode(content: &[u8]) -> Result<Self, StateFault> {
         let text = std::str::from_utf8(content).map_err(|_| StateFault::Form)?;
         let text = text.strip_suffix('\n').unwrap_or(text);
@@ -92,22 +87,17 @@ impl ElectionState {
     }
 }
 
-/// Why a `quorum-state` file cannot be believed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum StateFault {
-    /// Not the text that this program writes.
+    /// The text is malformed.
     #[error("it is not in the form of data version 1")]
     Form,
     /// Written by another release.
     #[error("data version {version} is unknown")]
-    Version {
-        /// The version.
-        version: i32,
-    },
-    /// A number that no replica writes.
+    Version { version: i32 },
+    /// A number is out of range.
     #[error("a value is out of range")]
     Value,
-    /// The fields read well, but they are not what was written.
     #[error("checksum mismatch")]
     Checksum,
     /// Apache Kafka's file, which has no checksum.
@@ -115,7 +105,6 @@ pub(super) enum StateFault {
         "it was written by Apache Kafka, whose metadata Seedlog cannot read; set log.dirs to an empty directory"
     )]
     Foreign,
-    /// No valid file is that large.
     #[error("it is larger than {FILE_LEN_MAX} bytes")]
     TooLarge,
 }
@@ -201,7 +190,10 @@ mod tests {
                 bad[at] ^= flip;
                 assert!(ElectionState::decode(&bad).is_err(), "byte {at} ^ {flip}");
             }
-            assert!(ElectionState::decode(&good[..at]).is_err(), "cut at {at}");
+            assert!(
+                ElectionState::decode(&good[..at]).is_err(),
+                "truncated at {at}"
+            );
         }
         assert!(ElectionState::decode(&vec![0; good.len()]).is_err());
     }

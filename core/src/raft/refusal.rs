@@ -1,4 +1,4 @@
-//! Why a replica stops: each reason by its name, with what to do next.
+//! Defines the fatal errors of a quorum replica, each with its remedy.
 
 use crate::{
     batch::BuildError,
@@ -10,7 +10,7 @@ use crate::{
 
 use super::{entry::EntryFault, quorum_state::StateFault, snapshot::SnapshotFault};
 
-/// A reason to stop. Nothing is repaired by guessing: what is lost here may be what a promise rests on.
+/// A fatal error. The replica never guesses a repair, because a vote or a commit may depend on the lost data.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("{path}: {fault}; fix the metadata log directory and restart")]

@@ -1,4 +1,4 @@
-//! The second half of the start: the latest valid snapshot, and the log behind it.
+//! Loads the latest valid snapshot at startup, and replays the log after it.
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ use super::{
 };
 
 impl Raft {
-    /// Reads the latest snapshot that was not tried yet and that the log reaches back to.
+    /// Reads the latest untried snapshot that ends at or above the log start offset.
     pub(super) fn next_snapshot(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let log_start = self.log.start();
         let Phase::Loading(loading) = &mut self.phase else {
@@ -32,7 +32,7 @@ impl Raft {
         if let Some((id, len)) = loading.untried.pop()
             && id.end_offset >= log_start
         {
-            let path = self.folder.join(&id.file_name());
+            let path = self.log.dir().join(&id.file_name());
             let read = ReadFile::start(cx.storage, self.local.owner, path, u32::MAX);
             loading.step = Step::Snapshot(id, len, read);
             return Ok(());
@@ -44,7 +44,7 @@ impl Raft {
                     log_start,
                 },
                 |(id, fault)| Refusal::Snapshot {
-                    path: self.folder.join(&id.file_name()),
+                    path: self.log.dir().join(&id.file_name()),
                     fault,
                     log_start,
                 },
@@ -59,7 +59,7 @@ impl Raft {
         (id, len): (SnapshotId, u64),
         progress: Result<ReadProgress, StorageFault>,
     ) -> Result<(), Refusal> {
-        let path = self.folder.join(&id.file_name());
+        let path = self.log.dir().join(&id.file_name());
         let decoded = match progress {
             Ok(ReadProgress::Pending) => return Ok(()),
             Ok(ReadProgress::Content(content)) => Snapshot::decode(id, &content),
@@ -70,8 +70,7 @@ impl Raft {
         let snapshot = match decoded {
             Ok(snapshot) => snapshot,
             Err(fault) => {
-                self.events
-                    .push_back(self.snapshots.report(id, "it is skipped"));
+                self.outbox.emit(self.snapshots.report(id, "it is skipped"));
                 self.snapshots.damaged(path);
                 if let Phase::Loading(loading) = &mut self.phase {
                     loading.damaged.get_or_insert((id, fault));
@@ -80,12 +79,14 @@ impl Raft {
             }
         };
         if self.is_within_log(id) {
-            self.load_snapshot(cx, (id, len), snapshot)?;
+            self.check_records(&snapshot.records)?;
+            self.note_snapshots(cx, (id, len), snapshot.last_timestamp);
+            self.adopt(id, snapshot, false);
             return self.replay_from(cx, id.end_offset);
         }
         let is_own = snapshot.voters.len() == 1 && snapshot.voters.contains(self.local.key);
         if is_own && !self.is_forced_snapshot(id) {
-            // Nobody else could have sent it: the log held all of it once.
+            // No peer could have sent this snapshot, so the log once contained all of it.
             return Err(Refusal::LogShort {
                 log_end: self.log.end(),
                 snapshot: id.end_offset,
@@ -96,36 +97,25 @@ impl Raft {
         if let Phase::Loading(loading) = &mut self.phase {
             loading.step = Step::Replacing;
         }
-        self.begin_cut(cx, Cut::All(id, Box::new(snapshot)));
+        self.log
+            .begin_truncation(cx, Cut::All(id, Box::new(snapshot)));
         Ok(())
     }
 
-    /// Returns whether a snapshot says what the log said up to its end.
+    /// Returns whether the log contains the snapshot's end offset and epoch.
     fn is_within_log(&self, id: SnapshotId) -> bool {
         let same = LogPosition {
             epoch: id.epoch,
             end: id.end_offset,
         };
         let own = self.log.end_of(id.epoch);
-        // A log that was begun anew, or emptied by a snapshot, knows of no epochs before its start.
+        // A fully truncated log has no epochs before its start.
         let is_silent = self.log.latest_epoch().is_none();
         let agrees = own.is_some_and(|(epoch, end)| epoch == same.epoch && same.end <= end);
         same.end <= self.log.end() && (is_silent || agrees)
     }
 
-    fn load_snapshot(
-        &mut self,
-        cx: &mut RaftContext<'_>,
-        (id, len): (SnapshotId, u64),
-        snapshot: Snapshot,
-    ) -> Result<(), Refusal> {
-        self.check_records(&snapshot.records)?;
-        self.note_snapshots(cx, (id, len), snapshot.last_timestamp);
-        self.adopt(id, snapshot);
-        Ok(())
-    }
-
-    /// Notes which snapshots there are, the one that was read and the older ones.
+    /// Registers the loaded snapshot and all older ones.
     fn note_snapshots(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -137,7 +127,7 @@ impl Raft {
         if let Phase::Loading(loading) = &mut self.phase {
             loading.epoch = id.epoch;
             for (older, len) in loading.untried.drain(..) {
-                // How old its last record is only its content says; the latest one's is never older.
+                // Older snapshots are not read, so the latest one's timestamp serves as an upper bound.
                 self.snapshots.found(older, Kept { len, timestamp });
             }
         }
@@ -165,7 +155,6 @@ impl Raft {
         }
     }
 
-    /// Takes the next part of the log.
     pub(super) fn on_replayed(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -205,28 +194,26 @@ impl Raft {
         self.replay_from(cx, next)
     }
 
-    /// Keeps an entry of the log until it is committed; its voters count from now on (KIP-853).
+    /// Tracks an entry until it is committed. A voter set in it takes effect immediately (KIP-853).
     pub(super) fn take_entry(&mut self, entry: Entry) -> Result<(), Refusal> {
         match &entry.content {
-            Content::Data(records) => {
-                self.check_records(records)?;
-                self.has_data = true;
-            }
+            Content::Data(records) => self.check_records(records)?,
             Content::Control(records) => {
                 for record in records {
                     if let ControlRecord::Voters(voters) = record {
-                        self.set_voters(voters.clone(), entry.base_offset);
+                        self.membership
+                            .append(voters.clone(), entry.base_offset, self.local.key);
                     }
                 }
             }
         }
-        self.uncommitted.push_back(entry);
+        self.commits.append(entry);
         Ok(())
     }
 
     pub(super) fn check_records(&self, records: &[Bytes]) -> Result<(), Refusal> {
         let check = self.config.check_record;
-        let Some(cluster_id) = &self.cluster_id else {
+        let Some(cluster_id) = &self.config.cluster_id else {
             return Ok(());
         };
         records.iter().try_for_each(|record| {

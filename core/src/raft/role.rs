@@ -1,92 +1,204 @@
-//! What a replica is in the present epoch, each role with the data that only it needs.
+//! Defines the Raft roles and the state that each one owns.
 
 use std::collections::BTreeSet;
 
-use crate::ids::NodeId;
+use crate::ids::{NodeId, Offset};
 
 use super::{
+    install::Download,
     leader::Leader,
     quorum_state::ElectionState,
     voters::{ReplicaKey, VoterSet},
 };
 
 /// A replica's role. The transitions are the table in the [module's documentation](super).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) enum Role {
     /// A voter that knows no leader it could follow.
     Unattached {
-        /// The leader of this epoch, known by name but not a voter that could be asked.
+        /// The leader of this epoch, if it is known but not in the voter set.
         leader: Option<NodeId>,
     },
     /// A voter that follows the leader of this epoch.
-    Follower {
-        /// The leader.
-        leader: NodeId,
-    },
-    /// A voter that asks whether it could win before it disturbs anybody (KIP-996): no new epoch, no vote.
+    Follower(FollowerState),
+    /// A voter that requests pre-votes, without bumping the epoch or voting (KIP-996).
     Prospective {
         /// The last leader known in this epoch.
         leader: Option<NodeId>,
-        /// The answers, its own included.
         votes: Votes,
     },
-    /// A voter that has given itself its vote of this epoch, durably.
+    /// A voter that has voted for itself in this epoch.
     Candidate {
-        /// The answers, its own included.
         votes: Votes,
     },
-    /// The leader of this epoch.
     Leader(Leader),
-    /// A voter that may have led this epoch in an earlier incarnation: entries of the epoch that nobody here remembers
-    /// may exist, so it never leads this epoch again nor votes for another in it.
-    Resigned,
+    /// A voter that led this epoch, or may have before a restart. Peers may hold entries of the epoch that it has lost, so it
+    /// neither leads this epoch again nor votes for another candidate in it.
+    Resigned(ResignedState),
     /// Not a voter according to its own log. It votes only for a candidate whose later log lists it.
-    Observer {
-        /// The leader of this epoch, where known.
-        leader: Option<NodeId>,
-    },
+    Observer(Option<FollowerState>),
+}
+
+/// The state of a voter or observer that fetches from a known leader.
+#[derive(Debug)]
+pub(super) struct FollowerState {
+    leader: NodeId,
+    /// Whether the leader has responded to a fetch.
+    has_fetched: bool,
+    /// Whether the last fetch was lost. The next one does not wait, or connections that break more often than a long poll ends
+    /// would depose a live leader.
+    is_retry: bool,
+    /// The leader's high watermark, taken only from non-diverging responses.
+    high_watermark: Option<Offset>,
+    /// The snapshot being fetched.
+    download: Option<Download>,
+}
+
+impl FollowerState {
+    pub(super) const fn new(leader: NodeId) -> Self {
+        Self {
+            leader,
+            has_fetched: false,
+            is_retry: false,
+            high_watermark: None,
+            download: None,
+        }
+    }
+
+    pub(super) const fn leader(&self) -> NodeId {
+        self.leader
+    }
+
+    pub(super) const fn set_fetched(&mut self, has_fetched: bool) {
+        self.has_fetched = has_fetched;
+    }
+
+    pub(super) const fn on_fetch_lost(&mut self) {
+        self.is_retry = true;
+    }
+
+    pub(super) fn take_retry(&mut self) -> bool {
+        std::mem::take(&mut self.is_retry)
+    }
+
+    pub(super) fn update_high_watermark(&mut self, reported: Option<Offset>) {
+        self.high_watermark = self.high_watermark.max(reported);
+    }
+
+    pub(super) fn set_download(&mut self, download: Download) {
+        self.download = Some(download);
+    }
+
+    pub(super) const fn take_download(&mut self) -> Option<Download> {
+        self.download.take()
+    }
+}
+
+/// The EndQuorumEpoch requests of a resigned leader. Empty after a restart.
+#[derive(Debug, Default)]
+pub(super) struct ResignedState {
+    preferred: Vec<ReplicaKey>,
+    unacknowledged: BTreeSet<NodeId>,
+}
+
+impl ResignedState {
+    pub(super) fn new(preferred: Vec<ReplicaKey>) -> Self {
+        Self {
+            unacknowledged: preferred.iter().map(|key| key.id).collect(),
+            preferred,
+        }
+    }
+
+    pub(super) fn preferred(&self) -> &[ReplicaKey] {
+        &self.preferred
+    }
+
+    pub(super) const fn unacknowledged(&self) -> &BTreeSet<NodeId> {
+        &self.unacknowledged
+    }
+
+    pub(super) fn acknowledge(&mut self, voter: NodeId) {
+        self.unacknowledged.remove(&voter);
+    }
 }
 
 impl Role {
-    /// Finds the role in which a replica starts.
+    /// Returns the role in which a replica starts.
     ///
-    /// Its own vote in the file means that it was a candidate and perhaps the leader: the name of a leader that elected
-    /// itself is not written, because the vote protects the epoch as well and costs no second write.
+    /// A self-vote means that it was a candidate and perhaps the leader. A leader does not persist its own id, because the vote
+    /// already protects the epoch and that saves a write.
     #[must_use]
     pub(super) fn at_start(state: &ElectionState, voters: &VoterSet, local: ReplicaKey) -> Self {
         if !voters.contains(local) {
-            return Self::Observer {
-                leader: state.leader,
-            };
+            return Self::Observer(state.leader.map(FollowerState::new));
         }
         if state.voted == Some(local) || state.leader == Some(local.id) {
-            return Self::Resigned;
+            return Self::Resigned(ResignedState::default());
         }
         match state.leader {
-            Some(leader) if voters.get(leader).is_some() => Self::Follower { leader },
+            Some(leader) if voters.get(leader).is_some() => {
+                Self::Follower(FollowerState::new(leader))
+            }
             leader => Self::Unattached { leader },
         }
     }
 
-    /// Returns the leader of this epoch, where this role knows it.
+    const fn follower(&self) -> Option<&FollowerState> {
+        match self {
+            Self::Follower(state) | Self::Observer(Some(state)) => Some(state),
+            _ => None,
+        }
+    }
+
+    pub(super) const fn follower_mut(&mut self) -> Option<&mut FollowerState> {
+        match self {
+            Self::Follower(state) | Self::Observer(Some(state)) => Some(state),
+            _ => None,
+        }
+    }
+
+    /// For requests to the leader and their responses. No request outlives the role that sent it.
+    pub(super) const fn expect_follower(&mut self) -> &mut FollowerState {
+        self.follower_mut().expect("only a follower fetches")
+    }
+
+    pub(super) fn has_fetched(&self) -> bool {
+        self.follower().is_some_and(|state| state.has_fetched)
+    }
+
+    pub(super) fn leader_high_watermark(&self) -> Option<Offset> {
+        self.follower()?.high_watermark
+    }
+
+    pub(super) fn download(&self) -> Option<&Download> {
+        self.follower()?.download.as_ref()
+    }
+
+    /// Turns a follower into an observer, or the reverse, and keeps its fetch state.
+    pub(super) fn toggle_voter(&mut self) {
+        *self = match std::mem::replace(self, Self::Observer(None)) {
+            Self::Follower(state) => Self::Observer(Some(state)),
+            Self::Observer(Some(state)) => Self::Follower(state),
+            other => unreachable!("{} follows no leader", other.name()),
+        };
+    }
+
     #[must_use]
     pub(super) const fn leader(&self, local: NodeId) -> Option<NodeId> {
         match self {
             Self::Leader(_) => Some(local),
-            Self::Follower { leader } => Some(*leader),
-            Self::Unattached { leader }
-            | Self::Observer { leader }
-            | Self::Prospective { leader, .. } => *leader,
-            Self::Candidate { .. } | Self::Resigned => None,
+            Self::Follower(state) | Self::Observer(Some(state)) => Some(state.leader),
+            Self::Unattached { leader } | Self::Prospective { leader, .. } => *leader,
+            Self::Candidate { .. } | Self::Observer(None) | Self::Resigned(_) => None,
         }
     }
 
-    /// Returns whether there is a leader of whom something was heard lately; its name alone may be that of one who is gone.
+    /// Returns whether this role leads or follows. Other roles may still name a dead leader.
     #[must_use]
     pub(super) const fn is_led(&self) -> bool {
         matches!(
             self,
-            Self::Leader(_) | Self::Follower { .. } | Self::Observer { leader: Some(_) }
+            Self::Leader(_) | Self::Follower(_) | Self::Observer(Some(_))
         )
     }
 
@@ -97,9 +209,9 @@ impl Role {
             Self::Unattached { .. }
             | Self::Prospective { .. }
             | Self::Candidate { .. }
-            | Self::Resigned
-            | Self::Observer { leader: None } => true,
-            Self::Follower { .. } | Self::Leader(_) | Self::Observer { leader: Some(_) } => false,
+            | Self::Resigned(_)
+            | Self::Observer(None) => true,
+            Self::Follower(_) | Self::Leader(_) | Self::Observer(Some(_)) => false,
         }
     }
 
@@ -108,12 +220,12 @@ impl Role {
     pub(super) const fn name(&self) -> &'static str {
         match self {
             Self::Unattached { .. } => "Unattached",
-            Self::Follower { .. } => "Follower",
+            Self::Follower(_) => "Follower",
             Self::Prospective { .. } => "Prospective",
             Self::Candidate { .. } => "Candidate",
             Self::Leader(_) => "Leader",
-            Self::Resigned => "Resigned",
-            Self::Observer { .. } => "Observer",
+            Self::Resigned(_) => "Resigned",
+            Self::Observer(_) => "Observer",
         }
     }
 }
@@ -123,14 +235,13 @@ impl Role {
 pub(super) struct Votes {
     granted: BTreeSet<NodeId>,
     rejected: BTreeSet<NodeId>,
-    /// The election that founds a cluster: nobody may be missing, or a majority that lost its disks could found it anew.
+    /// The bootstrap election is unanimous, or a majority that lost its disks could bootstrap a second cluster.
     needs_all: bool,
     /// Bootstrap servers that must agree in addition to the voters.
     witnesses: Vec<NodeId>,
 }
 
 impl Votes {
-    /// Begins the count of an election that needs a majority, or everybody.
     #[must_use]
     pub(super) fn new(needs_all: bool) -> Self {
         Self {
@@ -139,7 +250,7 @@ impl Votes {
         }
     }
 
-    /// Notes a granted vote. Who is no voter, or a voter with another disk, is not counted.
+    /// Counts a vote only if both node id and directory id match a voter.
     pub(super) fn grant(&mut self, voters: &VoterSet, from: ReplicaKey) {
         if voters.contains(from) {
             self.granted.insert(from.id);
@@ -155,12 +266,11 @@ impl Votes {
         self.granted.insert(server);
     }
 
-    /// Notes a refused vote.
     pub(super) fn reject(&mut self, from: NodeId) {
         self.rejected.insert(from);
     }
 
-    /// Returns whether a voter has not answered yet.
+    /// Returns whether a voter has not responded yet.
     #[must_use]
     pub(super) fn is_open(&self, voter: NodeId) -> bool {
         !self.granted.contains(&voter) && !self.rejected.contains(&voter)
@@ -185,7 +295,7 @@ impl Votes {
             && self.witnesses.iter().all(|id| self.granted.contains(id))
     }
 
-    /// Returns whether so many have refused that the rest is not enough.
+    /// Returns whether too many voters have rejected the candidate for it to win.
     #[must_use]
     pub(super) fn are_lost(&self, voters: &VoterSet) -> bool {
         let left = voters
@@ -277,20 +387,16 @@ mod tests {
                 voted,
                 is_founder: false,
             };
-            Role::at_start(&state, &set, local)
+            let role = Role::at_start(&state, &set, local);
+            (role.name(), role.leader(local.id))
         };
-        assert_eq!(start(None, Some(local)), Role::Resigned);
-        assert_eq!(start(Some(1), None), Role::Resigned);
-        let leader = NodeId(2);
-        assert_eq!(start(Some(2), None), Role::Follower { leader });
-        let leader = Some(NodeId(9));
-        assert_eq!(start(Some(9), None), Role::Unattached { leader });
-        assert_eq!(
-            start(None, Some(key(2, 1))),
-            Role::Unattached { leader: None }
-        );
+        assert_eq!(start(None, Some(local)), ("Resigned", None));
+        assert_eq!(start(Some(1), None), ("Resigned", None));
+        assert_eq!(start(Some(2), None), ("Follower", Some(NodeId(2))));
+        assert_eq!(start(Some(9), None), ("Unattached", Some(NodeId(9))));
+        assert_eq!(start(None, Some(key(2, 1))), ("Unattached", None));
         let others = voters(2..=4);
         let observer = Role::at_start(&ElectionState::default(), &others, local);
-        assert_eq!(observer, Role::Observer { leader: None });
+        assert!(matches!(observer, Role::Observer(None)));
     }
 }

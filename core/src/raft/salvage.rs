@@ -66,7 +66,6 @@ impl StoredLog {
         lost += (flushed.unwrap_or(0) - log.last.end).max(0);
         log.last.end = log.last.end.max(flushed.unwrap_or(0));
         // Unlike the epoch of a batch, this one has a checksum.
-
         log.epoch = state.map_or(log.last.epoch, |state| state.epoch);
         Ok((log, lost))
     }

@@ -1,16 +1,14 @@
-//! What a leader answers to those who fetch: entries, where their copy diverges, or which snapshot they need.
+//! Handles Fetch and FetchSnapshot requests on the leader.
 //!
-//! A fetch offset is a promise: the copy before it is durable. It counts once the leader has seen that this copy is its own, and
-//! for this epoch only.
-
-use bytes::Bytes;
+//! A replica has fsynced its log up to its fetch offset. The leader counts that offset towards a commit only if the logs do not
+//! diverge, and only in this epoch.
 
 use crate::{
     ids::Offset,
     log::{FetchSlice, ReadError, ReadId, ReadOutcome},
     planted::Planted,
     protocol::ErrorCode,
-    storage::{Completion, FileOp, OpId, OpResult, Owner, Part},
+    storage::Completion,
     time::Instant,
 };
 
@@ -21,45 +19,21 @@ use super::{
         FetchLogReply, FetchLogRequest, FetchNews, FetchSnapshotRequest, LogPosition, PeerTicket,
         ReplyBody, SnapshotPiece,
     },
+    purgatory::{DelayedFetch, FetchPurgatory},
     refusal::Refusal,
     role::Role,
-    snapshot::{Snapshot, SnapshotId},
+    snapshot::SnapshotId,
 };
 
-/// No answer is larger; Kafka's limit for fetches of the quorum.
+/// Kafka's size limit for the quorum's Fetch responses.
 const ANSWER_BYTES_MAX: u32 = 8 * 1024 * 1024;
 
-/// A fetch that waits for news.
-#[derive(Debug)]
-pub(super) struct ParkedFetch {
-    ticket: PeerTicket,
-    request: FetchLogRequest,
-    due: Instant,
-}
-
-/// A fetch that waits for the disk.
-#[derive(Debug)]
-pub(super) struct Reading {
-    id: ReadId,
-    fetch: ParkedFetch,
-}
-
-/// A piece of a snapshot that is being read.
-#[derive(Debug)]
-pub(super) struct PieceRead {
-    open: OpId,
-    read: OpId,
-    ticket: PeerTicket,
-    piece: SnapshotPiece,
-    len: u32,
-}
-
 impl Raft {
-    /// Returns why a request that only the leader of its epoch can answer is refused.
+    /// Returns an error unless this replica is the leader of `epoch`.
     fn refuse_follower(&self, epoch: crate::ids::Epoch) -> Option<ErrorCode> {
-        if epoch < self.epoch {
+        if epoch < self.epoch() {
             Some(ErrorCode::FencedLeaderEpoch)
-        } else if epoch > self.epoch {
+        } else if epoch > self.epoch() {
             Some(ErrorCode::UnknownLeaderEpoch)
         } else if !matches!(self.role, Role::Leader(_)) {
             Some(ErrorCode::NotLeaderOrFollower)
@@ -89,15 +63,15 @@ impl Raft {
             return Ok(());
         }
         let now = cx.now.instant;
-        leader.on_heard(&self.voters, request.replica, now);
+        leader.on_heard(self.membership.voters(), request.replica, now);
         let counts = news.is_none() || cx.planted.has(Planted::B30);
         if counts {
             let (replica, end) = (request.replica, request.fetch.end);
-            leader.on_durable(&self.voters, replica, end);
+            leader.on_durable(self.membership.voters(), replica, end);
             if cx.planted.has(Planted::B125)
-                && let Some(old) = self.voters.get(replica.id)
+                && let Some(old) = self.membership.voters().get(replica.id)
             {
-                leader.on_durable(&self.voters, old.key(), end);
+                leader.on_durable(self.membership.voters(), old.key(), end);
             }
             leader.on_fetched(replica, end, log_end, (now, cx.now.wall));
         }
@@ -111,7 +85,7 @@ impl Raft {
         self.drop_older_fetch(&request);
         self.serve(
             cx,
-            ParkedFetch {
+            DelayedFetch {
                 ticket,
                 request,
                 due,
@@ -120,7 +94,7 @@ impl Raft {
         Ok(())
     }
 
-    /// Compares a copy with the log; none when it is the log's own beginning.
+    /// Validates a fetch offset and epoch. Returns `None` if the replica's log is a prefix of the leader's.
     fn compare(&self, fetch: LogPosition) -> Option<FetchNews> {
         let (start, end) = (self.known_start(), self.log.end());
         let is_whole_snapshot = self
@@ -146,62 +120,55 @@ impl Raft {
         (!is_same).then_some(FetchNews::Diverging(own))
     }
 
-    /// Returns the offset from which on the log knows the epochs of its entries. After a restart it may hold entries before
-    /// that, in a segment that was not wholly behind the log start; of those only a snapshot speaks.
+    /// Returns the first offset with a known epoch. After a restart the first segment may hold earlier entries, which are served
+    /// only through a snapshot.
     fn known_start(&self) -> Offset {
-        // No entry is of epoch 0: it ends where the first known one begins.
+        // Epoch 0 has no entries, so it ends where the first known epoch begins.
         let first = self.log.end_of(crate::ids::Epoch(0));
         let first = first.map_or_else(|| self.log.end(), |(_, first)| first);
         first.max(self.log.start())
     }
 
-    /// A replica has one fetch at a time: an older one is of a link that is gone, or was given up.
+    /// A replica has one fetch in flight, so an older one has timed out or lost its connection.
     fn drop_older_fetch(&mut self, request: &FetchLogRequest) {
-        let is_older = |parked: &ParkedFetch| parked.request.replica == request.replica;
-        while let Some(at) = self.parked_fetches.iter().position(is_older) {
-            let older = self.parked_fetches.swap_remove(at);
+        while let Some(older) = self.purgatory().take_from(request.replica) {
             self.answer_fetch(older.ticket, ErrorCode::None, FetchNews::default());
         }
     }
 
-    /// Answers a fetch if there is news, or else lets it wait.
-    fn serve(&mut self, cx: &mut RaftContext<'_>, fetch: ParkedFetch) {
+    /// Responds if there are new records or a higher high watermark, and otherwise delays the fetch.
+    fn serve(&mut self, cx: &mut RaftContext<'_>, fetch: DelayedFetch) {
         let request = &fetch.request;
         if self.log.written_end() > request.fetch.end {
             let max_bytes = request.max_bytes.min(ANSWER_BYTES_MAX);
-            let (id, outcome) = self.log.serve(cx, request.fetch.end, max_bytes);
+            let (id, outcome) = self.log.begin_read(cx, request.fetch.end, max_bytes);
             match outcome {
                 ReadOutcome::Ready(slice) => self.answer_slice(&fetch, Ok(slice)),
                 ReadOutcome::Failed(error) => self.answer_slice(&fetch, Err(error)),
-                ReadOutcome::Pending => self.reading.push(Reading { id, fetch }),
+                ReadOutcome::Pending => self.purgatory().await_read(id, fetch),
             }
             return;
         }
         let is_behind = request
             .high_watermark
-            .is_some_and(|known| self.high_watermark > known);
+            .is_some_and(|known| self.high_watermark() > known);
         if is_behind || fetch.due <= cx.now.instant {
             self.answer_fetch(fetch.ticket, ErrorCode::None, FetchNews::default());
         } else {
-            self.parked_fetches.push(fetch);
+            self.purgatory().delay(fetch);
         }
     }
 
-    /// Looks again at the fetches that wait.
     pub(super) fn wake_parked(&mut self, cx: &mut RaftContext<'_>) {
-        for fetch in std::mem::take(&mut self.parked_fetches) {
-            self.serve(cx, fetch);
+        if let Role::Leader(leader) = &mut self.role {
+            for fetch in leader.purgatory_mut().take_waiting() {
+                self.serve(cx, fetch);
+            }
         }
     }
 
-    /// Tells those who wait that nobody leads here any more.
-    pub(super) fn refuse_parked(&mut self) {
-        let parked = std::mem::take(&mut self.parked_fetches);
-        let reading = std::mem::take(&mut self.reading);
-        let waiting = parked
-            .into_iter()
-            .chain(reading.into_iter().map(|reading| reading.fetch));
-        for fetch in waiting {
+    pub(super) fn refuse_parked(&mut self, purgatory: &mut FetchPurgatory) {
+        for fetch in purgatory.drain() {
             self.answer_fetch(
                 fetch.ticket,
                 ErrorCode::NotLeaderOrFollower,
@@ -210,29 +177,39 @@ impl Raft {
         }
     }
 
-    /// Returns when a fetch has waited long enough.
     pub(super) fn fetches_due(&self) -> Option<Instant> {
-        self.parked_fetches.iter().map(|fetch| fetch.due).min()
+        let Role::Leader(leader) = &self.role else {
+            return None;
+        };
+        leader.purgatory().deadline()
     }
 
-    /// Takes what was read for a fetch.
+    fn purgatory(&mut self) -> &mut FetchPurgatory {
+        let Role::Leader(leader) = &mut self.role else {
+            unreachable!("only the leader serves fetches");
+        };
+        leader.purgatory_mut()
+    }
+
     pub(super) fn on_served(
         &mut self,
         cx: &RaftContext<'_>,
         id: ReadId,
         result: Result<FetchSlice, ReadError>,
     ) -> Result<(), Refusal> {
-        let Some(at) = self.reading.iter().position(|reading| reading.id == id) else {
+        let Role::Leader(leader) = &mut self.role else {
             return Ok(());
         };
-        let fetch = self.reading.swap_remove(at).fetch;
+        let Some(fetch) = leader.purgatory_mut().take_read(id) else {
+            return Ok(());
+        };
         if let Err(error @ ReadError::Unreadable) = result {
             let offset = fetch.request.fetch.end;
             if let Some(id) = self.snapshots.latest().filter(|id| id.end_offset > offset) {
                 self.answer_fetch(fetch.ticket, ErrorCode::None, FetchNews::Snapshot(id));
                 return Ok(());
             }
-            if offset >= self.high_watermark {
+            if offset >= self.high_watermark() {
                 return Err(Refusal::Read { error });
             }
             self.snapshots.make_due();
@@ -242,7 +219,7 @@ impl Raft {
         Ok(())
     }
 
-    fn answer_slice(&mut self, fetch: &ParkedFetch, result: Result<FetchSlice, ReadError>) {
+    fn answer_slice(&mut self, fetch: &DelayedFetch, result: Result<FetchSlice, ReadError>) {
         let (error, news) = match result {
             Ok(slice) => (ErrorCode::None, FetchNews::Records(slice.parts)),
             // The log start has moved meanwhile.
@@ -260,14 +237,13 @@ impl Raft {
     fn answer_fetch(&mut self, ticket: PeerTicket, error: ErrorCode, news: FetchNews) {
         let is_leader = matches!(self.role, Role::Leader(_));
         let body = FetchLogReply {
-            high_watermark: is_leader.then_some(self.high_watermark),
+            high_watermark: is_leader.then_some(self.high_watermark()),
             log_start: self.log.start(),
             news,
         };
         self.answer(ticket, error, ReplyBody::Fetch(body));
     }
 
-    /// Begins to read a piece of a snapshot.
     pub(super) fn on_fetch_snapshot_request(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -288,63 +264,31 @@ impl Raft {
             (None, Some(_)) => ErrorCode::None,
         };
         if let (ErrorCode::None, Role::Leader(leader)) = (error, &mut self.role) {
-            // Who fetches a snapshot follows too, however long it takes.
-            leader.on_heard(&self.voters, request.replica, cx.now.instant);
+            // FetchSnapshot counts for check-quorum, since a download may take long.
+            leader.on_heard(self.membership.voters(), request.replica, cx.now.instant);
         }
         let Some(size) = size.filter(|_| error == ErrorCode::None) else {
             return self.answer(ticket, error, ReplyBody::FetchSnapshot(piece));
         };
         piece.size = size;
-        let left = u32::try_from(size - request.position).unwrap_or(u32::MAX);
-        let len = left.min(request.max_bytes).min(ANSWER_BYTES_MAX);
-        let file = cx.storage.new_file();
-        let open = FileOp::Open {
-            file,
-            path: self.folder.join(&request.snapshot.file_name()),
-            create: false,
-        };
-        let read = FileOp::Read {
-            file,
-            at: request.position,
-            // The first piece is sent only if the whole file is valid.
-            len: if request.position == 0 { left } else { len },
-        };
-        let owner = self.local.owner;
-        let open = cx.storage.submit(owner, open);
-        let read = cx.storage.submit(owner, read);
-        cx.storage.submit(Owner::NOBODY, FileOp::Close { file });
-        self.pieces.push(PieceRead {
-            open,
-            read,
-            ticket,
-            piece,
-            len,
-        });
+        let max_bytes = request.max_bytes.min(ANSWER_BYTES_MAX);
+        self.snapshots.read(cx.storage, ticket, piece, max_bytes);
     }
 
-    /// Takes a completion of the reading of a piece, or gives it back.
+    /// Handles a completion of a snapshot read, and returns any other.
     pub(super) fn on_piece_read(
         &mut self,
         cx: &RaftContext<'_>,
         completion: Completion,
     ) -> Option<Completion> {
-        let id = completion.id;
-        let Some(at) = self
-            .pieces
-            .iter()
-            .position(|piece| piece.open == id || piece.read == id)
-        else {
+        if !self.snapshots.awaits_read(completion.id) {
             return Some(completion);
-        };
-        if self.pieces[at].open == id && completion.result.is_ok() {
-            return None;
         }
-        let read = self.pieces.swap_remove(at);
-        let (ticket, snapshot) = (read.ticket, read.piece.snapshot);
-        let (error, piece) = read.finish(completion);
+        let (ticket, error, piece) = self.snapshots.on_read(completion)?;
+        let snapshot = piece.snapshot;
         // An earlier snapshot may just have been removed.
         if error != ErrorCode::None && self.snapshots.latest() == Some(snapshot) {
-            self.events.push_back(
+            self.outbox.emit(
                 self.snapshots
                     .report(snapshot, "a new snapshot replaces it"),
             );
@@ -355,14 +299,14 @@ impl Raft {
         None
     }
 
-    /// Moves the high watermark to what a majority holds.
+    /// Advances the high watermark to the majority's flushed offset.
     pub(super) fn commit_by_majority(&mut self, cx: &mut RaftContext<'_>) {
         if let Role::Leader(leader) = &self.role {
             let committed: Option<Offset> = if cx.planted.has(Planted::B27) {
-                leader.held_by_majority(&self.voters)
+                leader.held_by_majority(self.membership.voters())
             } else if cx.planted.has(Planted::B40) {
-                leader.committed(self.committed_voters.as_ref().unwrap_or(&self.voters))
-            } else if cx.planted.has(Planted::B41) && !self.voters.contains(self.local.key) {
+                leader.committed(self.membership.committed().unwrap_or_else(|| self.voters()))
+            } else if cx.planted.has(Planted::B41) && !self.voters().contains(self.local.key) {
                 let mut ends: Vec<Offset> = leader
                     .counted_ends()
                     .into_iter()
@@ -370,30 +314,11 @@ impl Raft {
                     .collect();
                 ends.push(self.log.flushed_end());
                 ends.sort_unstable();
-                ends.into_iter().nth_back(self.voters.majority() - 1)
+                ends.into_iter().nth_back(self.voters().majority() - 1)
             } else {
-                leader.committed(&self.voters)
+                leader.committed(self.membership.voters())
             };
             self.advance(cx, committed);
         }
-    }
-}
-
-impl PieceRead {
-    fn finish(mut self, completion: Completion) -> (ErrorCode, SnapshotPiece) {
-        let is_valid = |bytes: &Bytes| {
-            self.piece.position > 0 || Snapshot::decode(self.piece.snapshot, bytes).is_ok()
-        };
-        let Some(mut bytes) = completion
-            .result
-            .ok()
-            .map(OpResult::into_data)
-            .filter(is_valid)
-        else {
-            return (ErrorCode::SnapshotNotFound, self.piece);
-        };
-        bytes.truncate(self.len as usize);
-        self.piece.bytes = vec![Part::Bytes(bytes)];
-        (ErrorCode::None, self.piece)
     }
 }

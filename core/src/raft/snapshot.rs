@@ -1,8 +1,7 @@
-//! The file of a snapshot: its name, its bytes, its check (KIP-630).
+//! Names, encodes and validates snapshot files (KIP-630).
 //!
-//! A snapshot replaces the log up to its end offset. It is a run of batches like the log itself: a control batch with the
-//! header, the quorum's protocol version and its voters; batches of metadata records; a control batch with the footer. A file
-//! without footer is not a snapshot.
+//! A snapshot replaces the log up to its end offset. It consists of a control batch with the header, KRaft version and voters;
+//! batches of metadata records; and a control batch with the footer. A file without a footer is invalid.
 
 use std::fmt;
 
@@ -20,7 +19,7 @@ use super::{
     voters::VoterSet,
 };
 
-/// Names a snapshot: it holds what the log says below `end_offset`, whose last entry is of `epoch`.
+/// Identifies a snapshot by its end offset and the epoch of its last entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotId {
     /// One past the last offset contained.
@@ -36,7 +35,7 @@ impl SnapshotId {
         format!("{self}{SUFFIX}")
     }
 
-    /// Returns the name under which the file is prepared; a leftover of it means nothing.
+    /// Returns the temporary name used while the file is written.
     #[must_use]
     pub fn partial_file_name(self) -> String {
         format!("{self}{PARTIAL_SUFFIX}")
@@ -60,7 +59,7 @@ impl fmt::Display for SnapshotId {
     }
 }
 
-/// Returns whether a file is what an interrupted writing or removal of a snapshot leaves behind.
+/// Returns whether a file remains from an interrupted write or deletion of a snapshot.
 #[must_use]
 pub(super) fn is_leftover(name: &str) -> bool {
     [PARTIAL_SUFFIX, DELETED_SUFFIX]
@@ -69,7 +68,6 @@ pub(super) fn is_leftover(name: &str) -> bool {
         .any(|id| SnapshotId::from_file_name(&format!("{id}{SUFFIX}")).is_some())
 }
 
-/// A snapshot, read and checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Snapshot {
     /// Timestamp of the last entry contained.
@@ -78,10 +76,8 @@ pub(super) struct Snapshot {
     pub(super) records: Vec<Bytes>,
 }
 
-/// Why a file is not the snapshot that its name promises.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SnapshotFault {
-    /// A batch cannot be read.
     #[error(transparent)]
     Entry(#[from] EntryFault),
     /// Offsets or epochs are not those of this snapshot.
@@ -93,7 +89,6 @@ pub(super) enum SnapshotFault {
     /// The last batch is not a footer.
     #[error("it does not end with a footer")]
     Footer,
-    /// No snapshot is that large.
     #[error("it is too large")]
     TooLarge,
 }
@@ -132,10 +127,10 @@ impl Snapshot {
         Ok(file.bytes.freeze())
     }
 
-    /// Reads and checks the content of the file.
+    /// Decodes and validates the file.
     ///
     /// # Errors
-    /// Says why this is not a snapshot, or not this one.
+    /// The file is corrupt or does not match `id`.
     pub(super) fn decode(id: SnapshotId, bytes: &Bytes) -> Result<Self, SnapshotFault> {
         let mut entries = Vec::new();
         let mut next_offset = 0;
@@ -186,7 +181,6 @@ impl Snapshot {
     }
 }
 
-/// A file in the making.
 struct File {
     id: SnapshotId,
     now: Timestamp,

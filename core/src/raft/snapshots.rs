@@ -1,4 +1,4 @@
-//! The snapshots of a replica: which there are, the one being written, and which may go.
+//! Manages a replica's snapshots: scheduling, writing, installing, reading and retention.
 
 use std::collections::BTreeMap;
 
@@ -7,31 +7,85 @@ use bytes::Bytes;
 use crate::{
     event::Event,
     ids::Offset,
-    storage::{AtomicFile, Completion, FileOp, FilePath, OpId, Owner, StorageFault, StorageQueue},
+    protocol::ErrorCode,
+    storage::{
+        AtomicFile, Completion, FileOp, FilePath, OpId, OpResult, Owner, Part, StorageFault,
+        StorageQueue,
+    },
     time::{Instant, Timestamp},
 };
 
-use super::{RaftEvent, config::RaftConfig, snapshot::SnapshotId, voters::VoterSet};
+use super::{
+    PeerTicket, RaftEvent, SnapshotPiece,
+    config::RaftConfig,
+    snapshot::{Snapshot, SnapshotId},
+    voters::VoterSet,
+};
 
-/// How often old snapshots are looked at while there is more than one.
+/// The interval of retention checks while there is more than one snapshot.
 const CLEAN_INTERVAL_MS: u64 = 60_000;
 
-/// Snapshots on disk, and when the next is due.
 #[derive(Debug)]
 pub(super) struct Snapshots {
     owner: Owner,
     directory: FilePath,
     kept: BTreeMap<SnapshotId, Kept>,
-    /// Files that are no valid snapshots, left where they are until there is a newer one.
+    /// Corrupt snapshot files, deleted once a new snapshot is durable.
     damaged: Vec<FilePath>,
     writing: Option<Writing>,
     requested: Option<Requested>,
-    /// Bytes committed since the last snapshot was asked for. Belongs to the replica and not to its role: if each change of
-    /// leadership reset it, a quorum with enough changes would never make a snapshot.
+    /// Bytes committed since the last snapshot request. Role changes do not reset it, or frequent elections could prevent
+    /// snapshots.
     bytes: u64,
     last_at: Instant,
     clean_at: Instant,
-    pub(super) stores_end_offset: bool,
+    stores_end_offset: bool,
+    /// The end offset of the oldest snapshot to retain.
+    target_log_start: Offset,
+    installing: Option<Installing>,
+    reads: Vec<PieceRead>,
+}
+
+/// The installation of a fully fetched snapshot.
+#[derive(Debug)]
+enum Installing {
+    /// Another snapshot may still be being written.
+    Waiting(SnapshotId, Box<Snapshot>, Bytes),
+    Writing(SnapshotId, Box<Snapshot>),
+    /// The log is being truncated.
+    Durable,
+}
+
+#[derive(Debug)]
+struct PieceRead {
+    open: OpId,
+    read: OpId,
+    ticket: PeerTicket,
+    piece: SnapshotPiece,
+    len: u32,
+}
+
+impl PieceRead {
+    fn awaits(&self, op: OpId) -> bool {
+        self.open == op || self.read == op
+    }
+
+    fn finish(mut self, completion: Completion) -> (PeerTicket, ErrorCode, SnapshotPiece) {
+        let is_valid = |bytes: &Bytes| {
+            self.piece.position > 0 || Snapshot::decode(self.piece.snapshot, bytes).is_ok()
+        };
+        let Some(mut bytes) = completion
+            .result
+            .ok()
+            .map(OpResult::into_data)
+            .filter(is_valid)
+        else {
+            return (self.ticket, ErrorCode::SnapshotNotFound, self.piece);
+        };
+        bytes.truncate(self.len as usize);
+        self.piece.bytes = vec![Part::Bytes(bytes)];
+        (self.ticket, ErrorCode::None, self.piece)
+    }
 }
 
 /// A durable snapshot.
@@ -49,7 +103,7 @@ struct Writing {
     file: AtomicFile,
 }
 
-/// A snapshot that the host was asked for.
+/// A snapshot requested from the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Requested {
     pub(super) id: SnapshotId,
@@ -72,15 +126,33 @@ impl Snapshots {
             last_at: Instant::ORIGIN,
             clean_at: Instant::ORIGIN,
             stores_end_offset: false,
+            target_log_start: 0,
+            installing: None,
+            reads: Vec::new(),
         }
     }
 
-    /// Notes a snapshot that was found and read, or one whose turn to be read never came.
+    pub(super) const fn stores_end_offset(&self) -> bool {
+        self.stores_end_offset
+    }
+
+    pub(super) const fn target_log_start(&self) -> Offset {
+        self.target_log_start
+    }
+
+    pub(super) const fn store_end_offsets(&mut self) {
+        self.stores_end_offset = true;
+    }
+
+    pub(super) const fn retain_from(&mut self, offset: Offset) {
+        self.target_log_start = offset;
+    }
+
+    /// Registers a snapshot found at startup, whether or not it was read.
     pub(super) fn found(&mut self, id: SnapshotId, kept: Kept) {
         self.kept.insert(id, kept);
     }
 
-    /// Notes a file that is not the snapshot that its name promises.
     pub(super) fn damaged(&mut self, path: FilePath) {
         self.damaged.push(path);
     }
@@ -90,7 +162,6 @@ impl Snapshots {
         RaftEvent::Notice(Event::FileCorrupt { file, remedy })
     }
 
-    /// Starts the clocks.
     pub(super) const fn started(&mut self, now: Instant) {
         self.last_at = now;
         self.clean_at = now.plus_millis(CLEAN_INTERVAL_MS);
@@ -103,7 +174,6 @@ impl Snapshots {
         }
     }
 
-    /// Notes that a batch was committed.
     pub(super) const fn committed(&mut self, bytes: u64) {
         self.bytes = self.bytes.saturating_add(bytes);
     }
@@ -117,7 +187,6 @@ impl Snapshots {
         by_time.into_iter().chain(cleaning).min()
     }
 
-    /// Returns whether old snapshots should be looked at.
     pub(super) fn cleaning_is_due(&self, now: Instant) -> bool {
         self.kept.len() > 1 && now >= self.clean_at
     }
@@ -129,7 +198,6 @@ impl Snapshots {
             && config.max_snapshot_interval_ms > 0
     }
 
-    /// Returns whether a snapshot should be made now.
     pub(super) fn is_due(&self, config: &RaftConfig, now: Instant) -> bool {
         let is_large = self.bytes >= config.max_record_bytes_between_snapshots;
         let is_old = self.is_wanted(config)
@@ -137,25 +205,26 @@ impl Snapshots {
         self.requested.is_none() && self.writing.is_none() && (is_large || is_old)
     }
 
-    /// Notes that the host was asked for a snapshot of everything committed so far.
     pub(super) fn request(&mut self, now: Instant, requested: Requested) {
         self.requested = Some(requested);
         self.bytes = 0;
         self.last_at = now;
     }
 
-    /// Takes what the host was asked for, if it was asked for a snapshot that ends there.
     pub(super) fn take_requested(&mut self, end_offset: Offset) -> Option<Requested> {
         self.requested
             .take_if(|asked| asked.id.end_offset == end_offset)
     }
 
-    /// Starts to write the snapshot asked for.
-    pub(super) fn write(&mut self, storage: &mut StorageQueue, asked: &Requested, content: Bytes) {
-        let id = asked.id;
+    pub(super) fn write(
+        &mut self,
+        storage: &mut StorageQueue,
+        (id, timestamp): (SnapshotId, Timestamp),
+        content: Bytes,
+    ) {
         let kept = Kept {
             len: u64::try_from(content.len()).unwrap_or(u64::MAX),
-            timestamp: asked.timestamp,
+            timestamp,
         };
         let file = AtomicFile::start_under(
             storage,
@@ -167,39 +236,104 @@ impl Snapshots {
         self.writing = Some(Writing { id, kept, file });
     }
 
-    /// Starts to write a snapshot that was fetched; whatever was being written or was asked for is of no more use.
-    pub(super) fn write_fetched(
+    pub(super) const fn is_installing(&self) -> bool {
+        self.installing.is_some()
+    }
+
+    pub(super) fn install(&mut self, id: SnapshotId, snapshot: Snapshot, bytes: Bytes) {
+        self.installing = Some(Installing::Waiting(id, Box::new(snapshot), bytes));
+    }
+
+    /// Starts to write the fetched snapshot once no other write is in flight. It supersedes a pending snapshot request.
+    pub(super) fn write_fetched(&mut self, storage: &mut StorageQueue) {
+        match self.installing.take() {
+            Some(Installing::Waiting(id, snapshot, bytes)) if self.writing.is_none() => {
+                self.requested = None;
+                self.write(storage, (id, snapshot.last_timestamp), bytes);
+                self.installing = Some(Installing::Writing(id, snapshot));
+            }
+            other => self.installing = other,
+        }
+    }
+
+    /// Returns the fetched snapshot if the write that just completed was its own.
+    pub(super) fn take_fetched(&mut self) -> Option<(SnapshotId, Box<Snapshot>)> {
+        match self.installing.replace(Installing::Durable) {
+            Some(Installing::Writing(id, snapshot)) => Some((id, snapshot)),
+            other => {
+                self.installing = other;
+                None
+            }
+        }
+    }
+
+    pub(super) fn finish_install(&mut self, storage: &mut StorageQueue, id: SnapshotId) {
+        self.installing = None;
+        self.retain_from(id.end_offset);
+        self.remove_before(storage, id.end_offset);
+    }
+
+    /// Starts to read the bytes of a FetchSnapshot response.
+    pub(super) fn read(
         &mut self,
         storage: &mut StorageQueue,
-        (id, timestamp): (SnapshotId, Timestamp),
-        content: Bytes,
+        ticket: PeerTicket,
+        piece: SnapshotPiece,
+        max_bytes: u32,
     ) {
-        let asked = Requested {
-            id,
-            timestamp,
-            voters: VoterSet::default(),
+        let left = u32::try_from(piece.size - piece.position).unwrap_or(u32::MAX);
+        let len = left.min(max_bytes);
+        let file = storage.new_file();
+        let open = FileOp::Open {
+            file,
+            path: self.directory.join(&piece.snapshot.file_name()),
+            create: false,
         };
-        self.requested = None;
-        self.write(storage, &asked, content);
+        let read = FileOp::Read {
+            file,
+            at: piece.position,
+            // The first chunk is sent only if the whole file is valid.
+            len: if piece.position == 0 { left } else { len },
+        };
+        let open = storage.submit(self.owner, open);
+        let read = storage.submit(self.owner, read);
+        storage.submit(Owner::NOBODY, FileOp::Close { file });
+        self.reads.push(PieceRead {
+            open,
+            read,
+            ticket,
+            piece,
+            len,
+        });
     }
 
-    /// Returns whether a snapshot is being written.
-    pub(super) const fn is_writing(&self) -> bool {
-        self.writing.is_some()
+    pub(super) fn awaits_read(&self, op: OpId) -> bool {
+        self.reads.iter().any(|read| read.awaits(op))
     }
 
-    /// Returns the size of a snapshot that is there.
+    /// Returns the response once its read has completed or failed.
+    pub(super) fn on_read(
+        &mut self,
+        completion: Completion,
+    ) -> Option<(PeerTicket, ErrorCode, SnapshotPiece)> {
+        let op = completion.id;
+        let index = self.reads.iter().position(|read| read.awaits(op))?;
+        if self.reads[index].open == op && completion.result.is_ok() {
+            return None;
+        }
+        Some(self.reads.swap_remove(index).finish(completion))
+    }
+
     pub(super) fn len_of(&self, id: SnapshotId) -> Option<u64> {
         self.kept.get(&id).map(|kept| kept.len)
     }
 
-    /// Forgets a request whose point lies before what was loaded instead.
+    /// Drops the pending request, which a loaded snapshot has superseded.
     pub(super) fn restarted(&mut self) {
         self.requested = None;
         self.bytes = 0;
     }
 
-    /// Returns whether a completion belongs to the writing.
     pub(super) fn awaits(&self, op: OpId) -> bool {
         self.writing
             .as_ref()
@@ -213,7 +347,7 @@ impl Snapshots {
             .map_or(&self.directory, |writing| writing.file.path())
     }
 
-    /// Takes a completion of the writing; true once the snapshot is durable.
+    /// Returns true once the snapshot is durable.
     pub(super) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
@@ -235,10 +369,10 @@ impl Snapshots {
         Ok(true)
     }
 
-    /// Decides which old snapshots go; returns where the log may then start, which is the end of a snapshot that stays.
+    /// Applies retention, and returns the new log start offset: the end of the oldest retained snapshot.
     ///
-    /// As in Kafka the oldest goes while log and snapshots together are above `metadata.max.retention.bytes` or while it is
-    /// older than `metadata.max.retention.ms`; the latest always stays.
+    /// As in Kafka, the oldest snapshot expires while log and snapshots exceed `metadata.max.retention.bytes`, or once it is older
+    /// than `metadata.max.retention.ms`. The latest never expires.
     pub(super) fn clean(
         &mut self,
         config: &RaftConfig,
@@ -271,7 +405,6 @@ impl Snapshots {
         start
     }
 
-    /// Removes the snapshots that the log no longer reaches back to.
     pub(super) fn remove_before(&mut self, storage: &mut StorageQueue, log_start: Offset) {
         let gone: Vec<_> = self
             .kept
@@ -282,12 +415,11 @@ impl Snapshots {
         for id in gone {
             self.kept.remove(&id);
             let path = self.directory.join(&id.file_name());
-            // One that stays behind is found and removed at the next start.
+            // The next start retries a failed deletion.
             storage.submit(Owner::NOBODY, FileOp::Remove { path });
         }
     }
 
-    /// Returns the latest snapshot.
     pub(super) fn latest(&self) -> Option<SnapshotId> {
         self.kept.keys().next_back().copied()
     }

@@ -1,13 +1,12 @@
-//! The start: what the folder holds, whether all of it fits together, and only then an election.
+//! Loads and validates the metadata directory before the replica joins the quorum.
 //!
 //! ```text
-//! list ─┬─ no folder ─── create it ── open the log ∥ election
-//!       ├─ left by a founding that did not end ─── remove it, and as above
+//! list ─┬─ no directory ─── create it ── open the log ∥ election
+//!       ├─ interrupted bootstrap ─── remove the directory, then as above
 //!       └─ read quorum-state and synced-mark ── open the log ── latest valid snapshot ── replay ── checks ── election
 //! ```
 //!
-//! Everything is read before anything is decided: a vote given by a replica that is not what it takes itself for cannot be
-//! taken back.
+//! All checks come first, because a vote cast under the wrong identity cannot be revoked.
 
 use bytes::Bytes;
 
@@ -30,47 +29,42 @@ use super::{
     synced_mark,
 };
 
-/// What was read so far.
 #[derive(Debug)]
 pub(super) struct Loading {
     pub(super) step: Step,
-    /// Leftovers whose names must be free before they are used again.
+    /// Deletions of temporary files, which must finish before their names are reused.
     removing: Vec<OpId>,
-    /// Leftovers that stay until the directory is known to be this replica's.
+    /// Temporary files, deleted only once the directory is known to be this replica's.
     leftovers: Vec<String>,
     state: Option<ElectionState>,
-    /// What is wrong with `quorum-state`.
     state_fault: Option<StateFault>,
-    /// The synced mark on disk, where there is one.
+    /// The flushed offset from the `synced-mark` file.
     pub(super) mark: Option<Offset>,
-    /// Whether the folder holds a segment.
     has_segments: bool,
     /// Snapshots not tried yet, the latest last.
     pub(super) untried: Vec<(SnapshotId, u64)>,
-    /// The latest snapshot that turned out to be damaged.
+    /// The latest corrupt snapshot.
     pub(super) damaged: Option<(SnapshotId, SnapshotFault)>,
-    /// Where the replay is, and in which epoch.
+    /// The next offset to replay.
     pub(super) next: Offset,
     pub(super) epoch: Epoch,
 }
 
-/// What the start waits for.
 #[derive(Debug)]
 pub(super) enum Step {
     Listing(OpId),
-    /// Removes what a founding left that did not end.
+    /// Removes the directory of an interrupted bootstrap.
     Discarding(OpId),
     SyncingDiscarded(OpId),
     Creating(OpId),
-    /// Reads `quorum-state` and the synced mark.
+    /// Reads `quorum-state` and `synced-mark`.
     Reading {
         state: Option<ReadFile>,
         mark: Option<ReadFile>,
     },
-    /// The log opens.
     Opening,
     Snapshot(SnapshotId, u64, ReadFile),
-    /// A snapshot takes the log's place: it was fetched by an incarnation that did not get to that.
+    /// Replaces the log with a snapshot whose installation was interrupted.
     Replacing,
     Replaying,
     Replayed,
@@ -95,12 +89,12 @@ impl Loading {
 }
 
 impl Raft {
-    /// Starts to read the folder; events tell what follows.
+    /// Starts to load the metadata directory. Events report the outcome.
     pub fn start(&mut self, cx: &mut RaftContext<'_>) {
         if !matches!(self.phase, Phase::New) {
             return;
         }
-        let dir = self.folder.clone();
+        let dir = self.log.dir().clone();
         let list = cx.storage.submit(self.local.owner, FileOp::List { dir });
         self.phase = Phase::Loading(Box::new(Loading::new(list)));
     }
@@ -110,7 +104,7 @@ impl Raft {
         matches!(self.phase, Phase::Failed { is_corrupt: true })
     }
 
-    /// Takes a completion while loading; gives it back when it is for somebody else.
+    /// Handles a completion of a startup step, and returns any other.
     pub(super) fn on_loading(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -199,7 +193,7 @@ impl Raft {
         }
         let mut read = |name: &str, len_max: u32| {
             is_there(name).then(|| {
-                let path = self.folder.join(name);
+                let path = self.log.dir().join(name);
                 ReadFile::start(cx.storage, owner, path, len_max)
             })
         };
@@ -247,29 +241,29 @@ impl Raft {
         }
         loading.step = Step::Opening;
         for name in std::mem::take(&mut loading.leftovers) {
-            let path = self.folder.join(&name);
+            let path = self.log.dir().join(&name);
             let remove = cx.storage.submit(self.local.owner, FileOp::Remove { path });
             loading.removing.push(remove);
         }
         let (mark, has_segments) = (loading.mark, loading.has_segments);
         let snapshot = loading.untried.last().map(|(id, _)| id.end_offset);
         self.sync_root(cx);
-        // A truncation lowers the mark on disk and not the broker's checkpoint, which is written now and then, and at a clean
-        // stop. The end of a snapshot is synced too, but the log's epoch table and indexes need not reach as far.
+        // A truncation lowers `synced-mark` but not the broker's checkpoint, which is written only periodically and at a clean
+        // shutdown. A snapshot's end offset is durable too, but the log's epoch cache and indexes may not reach it.
         let synced = match mark {
             Some(mark) if !self.config.clean => mark,
             mark => mark.unwrap_or(0).max(self.config.recovery_point),
         };
-        // A log that a snapshot has taken the place of begins where the snapshot ends, and has no file before its first entry.
+        // A log replaced by a snapshot starts at the snapshot's end, and has no segment until its first append.
         let start = snapshot.filter(|_| !has_segments).unwrap_or(0);
         let owner = self.local.owner;
-        self.log = MetadataLog::new(&self.config, self.folder.clone(), owner, (start, synced));
+        self.log = MetadataLog::new(&self.config, self.log.dir().clone(), owner, (start, synced));
         let controllers = self.config.voters.len().max(1) + self.peers.bootstrap_servers.len();
         self.log.recover(cx, controllers);
         Ok(())
     }
 
-    /// There was no folder, so there is neither a vote nor a record: the log opens while the election goes on.
+    /// A new directory has no vote or record, so the log opens concurrently with the election.
     fn on_created(
         &mut self,
         cx: &mut RaftContext<'_>,
@@ -282,13 +276,14 @@ impl Raft {
         self.begin(cx, ElectionState::default())
     }
 
-    /// Makes the folder's own entry durable. It may be new, or left behind by a process that died before this.
+    /// Fsyncs the parent directory. The metadata directory may be new, or its creator may have crashed before this fsync.
     fn sync_root(&mut self, cx: &mut RaftContext<'_>) {
         let sync = FileOp::Sync {
             files: vec![],
-            dirs: vec![self.folder.parent()],
+            dirs: vec![self.log.dir().parent()],
         };
-        self.root_sync = Some(cx.storage.submit(self.local.owner, sync));
+        let sync = cx.storage.submit(self.local.owner, sync);
+        self.bootstrap.await_directory_sync(sync);
     }
 
     fn on_state_read(
@@ -321,11 +316,11 @@ impl Raft {
     ) -> Result<(), Refusal> {
         let content = match progress {
             Ok(ReadProgress::Pending) => return Ok(()),
-            // A mark that cannot be read says nothing; it never says too much.
+            // An unreadable flushed offset is treated as absent, so it is never too high.
             Ok(ReadProgress::Missing | ReadProgress::TooLarge) => Bytes::new(),
             Ok(ReadProgress::Content(content)) => content,
             Err(fault) => {
-                let path = self.folder.join(synced_mark::FILE_NAME);
+                let path = self.log.dir().join(synced_mark::FILE_NAME);
                 return Err(Refusal::Storage { path, fault });
             }
         };
@@ -338,7 +333,6 @@ impl Raft {
         self.maybe_open_log(cx)
     }
 
-    /// Goes on once the log is open.
     pub(super) fn on_opened(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         match &self.phase {
             Phase::Loading(loading) if matches!(loading.step, Step::Opening) => {
@@ -355,7 +349,6 @@ impl Raft {
         if !matches!(loading.step, Step::Replayed) || !loading.removing.is_empty() {
             return Ok(());
         }
-        self.has_voters |= self.committed_voters.is_some();
         let (state, log_epoch) = (loading.state, loading.epoch);
         let forced = state.and_then(|state| self.forced_epoch(state.epoch));
         let state = forced.map_or(state, |epoch| {
@@ -364,7 +357,8 @@ impl Raft {
                 ..ElectionState::default()
             })
         });
-        let is_empty = self.uncommitted.is_empty() && self.committed_voters.is_none();
+        let is_empty =
+            self.commits.uncommitted().is_empty() && self.membership.committed().is_none();
         if is_empty {
             self.check_may_be_empty()?;
         } else {
@@ -374,25 +368,22 @@ impl Raft {
         self.begin(cx, state.unwrap_or_default())
     }
 
-    /// The loading is over: this replica takes its place in the quorum.
+    /// Ends loading and enters the initial role.
     fn begin(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) -> Result<(), Refusal> {
         self.phase = Phase::Running;
         self.log.start_serving();
-        self.epoch = state.epoch;
         self.ballot.restore(state);
-        self.role = Role::at_start(&state, &self.voters, self.local.key);
+        let role = Role::at_start(&state, self.voters(), self.local.key);
         self.snapshots.started(cx.now.instant);
-        let role = self.role.clone();
         self.enter(cx, role);
         self.maybe_elect(cx)?;
-        // Where an election has begun already its vote is on the way, and comes after this state.
+        // If an election has already begun, the write of its vote supersedes this one.
         let path = self.state_path();
         self.ballot.keep(cx.storage, self.local.owner, path);
         Ok(())
     }
 }
 
-/// How the name of a segment ends.
 const SEGMENT: &str = ".log";
 
 /// Finds the snapshots in a listing, the latest last.
@@ -423,7 +414,7 @@ fn check_state(raft: &Raft, state: Option<ElectionState>, log: Epoch) -> Result<
             log,
         });
     }
-    if !raft.has_voters {
+    if !raft.membership.has_voters() {
         return Err(Refusal::NoVoters);
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The metadata log of a stopped node, read by the same code as at a start, and the files that recovery writes into it.
+//! Reads a stopped node's metadata log with the startup code, and builds the files that recovery writes.
 
 use bytes::Bytes;
 
@@ -17,7 +17,6 @@ use super::{
     snapshot::Snapshot,
 };
 
-/// What a replica has on disk.
 #[derive(Debug)]
 pub(crate) struct StoredLog {
     /// The latest snapshot's records and all later ones, committed or not.
@@ -72,7 +71,7 @@ impl StoredLog {
         if !matches!(raft.phase, Phase::Running) {
             return Err("the metadata log could not be read to its end".to_owned());
         }
-        for entry in &raft.uncommitted {
+        for entry in raft.commits.uncommitted() {
             if let Content::Data(more) = &entry.content {
                 records.extend_from_slice(more);
             }
@@ -80,9 +79,9 @@ impl StoredLog {
         Ok(Self {
             records,
             last: raft.last_position(),
-            epoch: raft.epoch,
+            epoch: raft.epoch(),
             state_path: raft.state_path(),
-            voters: raft.voters,
+            voters: raft.voters().clone(),
         })
     }
 

@@ -1,6 +1,6 @@
-//! An early election when the leader's process appears to have died.
+//! Starts an early election when the leader's process appears to have died.
 //!
-//! Suspicion only starts pre-votes. Voters that still hear the leader reject them, so a wrong guess changes no epoch.
+//! This only starts pre-votes. Voters that still fetch from the leader reject them, so a false alarm changes no epoch.
 
 use super::{Phase, Raft, config::RaftContext, refusal::Refusal, role::Role};
 use crate::{
@@ -33,22 +33,22 @@ impl Raft {
     pub(crate) fn suspect(&self, now: Instant, node: NodeId) -> Option<Suspicion> {
         (self.leader_id() == Some(node)).then_some(Suspicion {
             leader: node,
-            epoch: self.epoch,
+            epoch: self.epoch(),
             round: 0,
             due: now,
         })
     }
 
-    /// Runs one round, and returns the next unless the suspicion is over.
+    /// Runs one round, and returns the next one, if any.
     pub(crate) fn act_on(
         &mut self,
         cx: &mut RaftContext<'_>,
         suspicion: Suspicion,
     ) -> Option<Suspicion> {
-        let has_successor = self.epoch > suspicion.epoch && self.leader_id().is_some();
+        let has_successor = self.epoch() > suspicion.epoch && self.leader_id().is_some();
         if has_successor
             || suspicion.round == ROUNDS
-            || self.is_closing
+            || self.lifecycle.is_closing()
             || !matches!(self.phase, Phase::Running)
         {
             return None;
@@ -69,12 +69,12 @@ impl Raft {
         cx: &mut RaftContext<'_>,
         suspicion: Suspicion,
     ) -> Result<(), Refusal> {
-        let ids = self.voters.iter().map(|voter| voter.id);
+        let ids = self.voters().iter().map(|voter| voter.id);
         let survivors: Vec<NodeId> = ids.filter(|id| *id != suspicion.leader).collect();
         match &mut self.role {
-            Role::Follower { .. } => {
+            Role::Follower(follower) => {
                 // From now on this voter grants pre-votes.
-                self.following.has_fetched = false;
+                follower.set_fetched(false);
                 if survivors
                     .iter()
                     .take(suspicion.round + 1)
@@ -94,17 +94,17 @@ impl Raft {
             Role::Candidate { votes } if votes.is_open(suspicion.leader) => {
                 let mut without = votes.clone();
                 without.reject(suspicion.leader);
-                if without.are_lost(&self.voters) {
+                if without.are_lost(self.membership.voters()) {
                     *votes = without;
                     self.on_election_lost(cx);
                 }
             }
-            Role::Observer { leader: Some(_) } => self.enter(cx, Role::Observer { leader: None }),
+            Role::Observer(Some(_)) => self.enter(cx, Role::Observer(None)),
             Role::Candidate { .. }
-            | Role::Observer { leader: None }
+            | Role::Observer(None)
             | Role::Unattached { .. }
             | Role::Leader(_)
-            | Role::Resigned => {}
+            | Role::Resigned(_) => {}
         }
         Ok(())
     }

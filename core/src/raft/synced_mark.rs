@@ -1,13 +1,12 @@
-//! How far the metadata log is known to be synced, in a file of its own.
+//! Checkpoints the metadata log's flushed offset in the `synced-mark` file.
 //!
-//! A recovery must tell a torn tail, which may be cut, from damage to synced records, which must never be. The broker's
-//! checkpoint of recovery points is written once a minute, too seldom for records that the whole cluster rests on. So each
-//! completed sync of the metadata log is followed by a write of its recovery point into `synced-mark`: one small write to the
-//! page cache, made durable by the log's next sync, or after a second when there is none.
+//! Recovery may truncate a torn tail, but never corrupt records that were fsynced. The broker checkpoints recovery points once a
+//! minute, too rarely to distinguish the two for metadata. So after each fsync the log's recovery point is written to this file's
+//! page cache. The log's next fsync makes it durable, or a separate one after a second.
 //!
-//! After the death of the process the mark is the recovery point. After a power loss it lags by what was synced last, at most
-//! a second before; only there damage still looks like a torn tail. The mark is never ahead: a replica that truncates its log first
-//! lowers it durably, in both slots, and from then on it says more than the broker's checkpoint, which may be older.
+//! After a process crash the file holds the recovery point. After a power loss it lags by the last fsync, at most a second old;
+//! only there does corruption look like a torn tail. It is never ahead: a replica lowers it durably, in both slots, before
+//! truncating. It therefore takes precedence over the broker's checkpoint, which may be older.
 
 use bytes::Bytes;
 
@@ -20,17 +19,14 @@ use crate::{
     time::{Instant, Now},
 };
 
-/// Name of the file, in the metadata log's folder.
 pub(super) const FILE_NAME: &str = "synced-mark";
 
-/// No valid file is larger.
 pub(super) const FILE_LEN_MAX: u32 = 1024;
 
-/// Two slots take turns, a sector apart: a torn write leaves the other one whole.
+/// Writes alternate between two slots a sector apart, so a torn write leaves one intact.
 const SLOT_BYTES: u64 = 512;
 const SYNC_DELAY_MS: u64 = 1_000;
 
-/// The mark and its file.
 #[derive(Debug)]
 pub(super) struct SyncedMark {
     owner: Owner,
@@ -38,19 +34,19 @@ pub(super) struct SyncedMark {
     file: Handle,
     written: Offset,
     slot: u64,
-    /// Whether the folder entry of the file may be new.
+    /// Whether the file's directory entry may need an fsync.
     is_new: bool,
-    /// Whether nothing was written yet that a sync could make durable.
+    /// Whether no offset has been written yet.
     is_blank: bool,
     /// When the last write is to be made durable.
     sync_at: Option<Instant>,
     syncing: Option<OpId>,
     lowering: Option<Lowering>,
-    /// The log is about to be truncated: syncs that were submitted before say nothing any more.
+    /// Suspends writes during a bootstrap or a truncation, which invalidates earlier fsyncs.
     is_held: bool,
 }
 
-/// A lower mark on its way to the disk.
+/// The progress of durably lowering the offset.
 #[derive(Debug)]
 enum Lowering {
     Writing(Vec<OpId>),
@@ -81,7 +77,6 @@ impl SyncedMark {
         }
     }
 
-    /// Opens the file, so that it is there when the first mark is to be written.
     pub(super) fn open(&mut self, storage: &mut StorageQueue) {
         let file = storage.new_file();
         let open = FileOp::Open {
@@ -92,7 +87,6 @@ impl SyncedMark {
         self.file = Handle::Opening(file, storage.submit(self.owner, open));
     }
 
-    /// Notes how far the log is synced.
     pub(super) fn advance(&mut self, storage: &mut StorageQueue, now: Now, synced: Offset) {
         let Handle::Open(file) = self.file else {
             return;
@@ -107,13 +101,13 @@ impl SyncedMark {
             at: self.slot * SLOT_BYTES,
             data: WriteData::from_body(encode(synced)),
         };
-        // A mark that was not written lags, and that is all.
+        // A failed write only makes the checkpoint lag.
         storage.submit(Owner::NOBODY, write);
         self.slot ^= 1;
         self.sync_at = Some(now.instant.plus_millis(SYNC_DELAY_MS));
     }
 
-    /// Starts to lower the mark durably, and holds it there until [`SyncedMark::release`].
+    /// Starts to lower the offset durably, and holds it there until [`SyncedMark::release`].
     pub(super) fn lower(&mut self, storage: &mut StorageQueue, to: Offset) {
         let (Handle::Open(file) | Handle::Opening(file, _)) = self.file else {
             return;
@@ -129,17 +123,16 @@ impl SyncedMark {
         self.lowering = Some(Lowering::Writing(writes.to_vec()));
     }
 
-    /// Keeps the mark from being written until [`SyncedMark::release`].
+    /// Suspends writes until [`SyncedMark::release`].
     pub(super) const fn hold(&mut self) {
         self.is_held = true;
     }
 
-    /// Lets the mark follow the log again.
     pub(super) const fn release(&mut self) {
         self.is_held = false;
     }
 
-    /// Adds what makes the last mark durable to a sync of the log.
+    /// Adds this file to an fsync of the log.
     pub(super) fn join(&mut self, files: &mut Vec<SyncTarget>, dirs: &mut Vec<FilePath>) {
         let Handle::Open(file) = self.file else {
             return;
@@ -155,13 +148,13 @@ impl SyncedMark {
             if !dirs.contains(&folder) {
                 dirs.push(folder);
             }
-            // Whoever joins a sync gives the log up when it fails.
+            // A failure of that fsync is fatal, so no retry is needed.
             self.is_new = false;
         }
         self.sync_at = None;
     }
 
-    /// Returns when the last mark is to be made durable on its own.
+    /// Returns when the file needs an fsync of its own.
     pub(super) const fn deadline(&self) -> Option<Instant> {
         if self.syncing.is_some() {
             return None;
@@ -169,7 +162,6 @@ impl SyncedMark {
         self.sync_at
     }
 
-    /// Makes the last mark durable if that is due.
     pub(super) fn on_timeout(&mut self, storage: &mut StorageQueue, now: Now) {
         if self.sync_at.is_none_or(|due| now.instant < due) || self.syncing.is_some() {
             return;
@@ -180,7 +172,6 @@ impl SyncedMark {
         self.syncing = Some(storage.submit(self.owner, sync));
     }
 
-    /// Returns whether a completion belongs to the mark.
     pub(super) fn awaits(&self, id: OpId) -> bool {
         let is_lowering = match &self.lowering {
             Some(Lowering::Writing(writes)) => writes.contains(&id),
@@ -192,7 +183,7 @@ impl SyncedMark {
             || matches!(self.file, Handle::Opening(_, op) if op == id)
     }
 
-    /// Takes a completion; true once a lower mark is durable.
+    /// Returns true once a lowered offset is durable.
     pub(super) fn on_completion(
         &mut self,
         storage: &mut StorageQueue,
@@ -227,7 +218,6 @@ impl SyncedMark {
         Ok(false)
     }
 
-    /// Returns the file.
     pub(super) const fn path(&self) -> &FilePath {
         &self.path
     }
@@ -240,7 +230,7 @@ fn encode(synced: Offset) -> Bytes {
     Bytes::from([offset.as_slice(), &crc].concat())
 }
 
-/// Reads the file: the higher of the slots that are whole.
+/// Returns the highest offset among the intact slots.
 pub(super) fn decode(content: &[u8]) -> Option<Offset> {
     let slot_bytes = usize::try_from(SLOT_BYTES).unwrap_or(usize::MAX);
     content

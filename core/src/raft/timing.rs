@@ -1,4 +1,4 @@
-//! How long a replica waits, drawn where two replicas must not wait equally long.
+//! Owns the role's timer, and computes the randomised election timeouts and backoffs.
 
 use rand_chacha::{
     ChaCha12Rng,
@@ -9,18 +9,21 @@ use crate::time::Instant;
 
 use super::config::RaftConfig;
 
-/// The first bound of the pause after a lost election; it doubles with every further one.
+/// The base of the exponential backoff after a lost election.
 const BACKOFF_BASE_MS: u64 = 100;
-/// The stream of the node's seed that is the quorum's.
+/// The quorum's RNG stream within the node's seed.
 const STREAM: u64 = 0x5241_4654;
 
-/// The timeouts, and the generator that spreads them.
 #[derive(Debug)]
 pub(super) struct Timing {
     rng: ChaCha12Rng,
     election_timeout_ms: u64,
     election_backoff_max_ms: u64,
     fetch_timeout_ms: u64,
+    role_deadline: Option<Instant>,
+    /// Consecutive lost elections.
+    elections_lost: u32,
+    last_input: Instant,
 }
 
 impl Timing {
@@ -32,49 +35,78 @@ impl Timing {
             election_timeout_ms: config.election_timeout_ms.max(1),
             election_backoff_max_ms: config.election_backoff_max_ms.max(1),
             fetch_timeout_ms: config.fetch_timeout_ms.max(1),
+            role_deadline: None,
+            elections_lost: 0,
+            last_input: Instant::ORIGIN,
         }
     }
 
-    /// Draws a number.
+    pub(super) const fn role_deadline(&self) -> Option<Instant> {
+        self.role_deadline
+    }
+
+    pub(super) const fn last_input(&self) -> Instant {
+        self.last_input
+    }
+
+    pub(super) const fn on_input(&mut self, now: Instant) {
+        self.last_input = now;
+    }
+
+    pub(super) const fn set_role_deadline(&mut self, deadline: Option<Instant>) {
+        self.role_deadline = deadline;
+    }
+
+    pub(super) const fn reset_fetch_timer(&mut self, now: Instant) {
+        self.role_deadline = Some(self.fetch_end(now));
+    }
+
+    pub(super) const fn count_lost_election(&mut self) {
+        self.elections_lost = self.elections_lost.saturating_add(1);
+    }
+
+    pub(super) const fn reset_backoff(&mut self) {
+        self.elections_lost = 0;
+    }
+
     pub(super) fn draw(&mut self) -> u64 {
         self.rng.next_u64()
     }
 
-    /// Draws when an election that is not won by then is lost: after one to two election timeouts.
+    /// Returns a random deadline between one and two election timeouts from now.
     pub(super) fn election_end(&mut self, now: Instant) -> Instant {
         let extra = self.draw() % self.election_timeout_ms;
         now.plus_millis(self.election_timeout_ms.saturating_add(extra))
     }
 
-    /// Draws when to stand again after `lost` elections in a row.
-    pub(super) fn next_election(&mut self, now: Instant, lost: u32) -> Instant {
-        let doublings = lost.clamp(1, 20);
+    /// Schedules the next election after a random exponential backoff.
+    pub(super) fn back_off(&mut self, now: Instant) {
+        let doublings = self.elections_lost.saturating_add(1).min(20);
         let bound = (BACKOFF_BASE_MS << doublings).min(self.election_backoff_max_ms);
-        now.plus_millis(1 + self.draw() % bound.max(1))
+        self.role_deadline = Some(now.plus_millis(1 + self.draw() % bound.max(1)));
     }
 
-    /// Returns when the replica at a place in the list of preferred successors stands for election.
-    pub(super) fn succession(&self, now: Instant, place: usize) -> Instant {
+    /// Schedules an election by this replica's rank among the preferred successors.
+    pub(super) fn schedule_successor(&mut self, now: Instant, place: usize) {
         let wait = match u32::try_from(place) {
             Ok(0) => 0,
             Ok(place) => (BACKOFF_BASE_MS << place.clamp(1, 20)).min(self.election_backoff_max_ms),
             Err(_) => self.election_backoff_max_ms,
         };
-        now.plus_millis(wait)
+        self.role_deadline = Some(now.plus_millis(wait));
     }
 
-    /// Returns when a replica gives up a leader from which it has fetched now.
     pub(super) const fn fetch_end(&self, now: Instant) -> Instant {
         now.plus_millis(self.fetch_timeout_ms)
     }
 
-    /// Returns when a leader gives up that a majority has fetched from by then. As in Kafka it waits one and a half times as
-    /// long as its followers: a follower that has just found it gets the time to say so.
+    /// Returns the check-quorum deadline. As in Kafka it is 1.5 fetch timeouts, so that a follower that has just found the leader
+    /// has time to fetch.
     pub(super) const fn quorum_end(&self, heard: Instant) -> Instant {
         heard.plus_millis(self.fetch_timeout_ms.saturating_mul(3) / 2)
     }
 
-    /// Returns when a leader reminds a voter of itself that has last fetched at `heard`.
+    /// Returns when to resend BeginQuorumEpoch to a voter that last fetched at `heard`.
     pub(super) const fn reminder(&self, heard: Instant) -> Instant {
         heard.plus_millis(self.fetch_timeout_ms / 2)
     }

@@ -1,4 +1,4 @@
-//! From one role to the next, and what each role does when its time has come.
+//! Performs role transitions, and handles each role's timeout and outbound requests.
 
 use std::mem;
 
@@ -11,36 +11,38 @@ use super::{
     Raft,
     config::RaftContext,
     event::RaftEvent,
-    follow::Following,
     quorum_state::ElectionState,
     refusal::Refusal,
-    role::{Role, Votes},
+    role::{FollowerState, Role, Votes},
 };
 
 impl Raft {
-    /// Takes a role. Calls of the old one answer nothing any more, and whoever waits for a leader here is told that there is
-    /// none.
+    /// Changes the role. Drops the old role's in-flight requests, and rejects a leader's delayed fetches.
     pub(super) fn enter(&mut self, cx: &RaftContext<'_>, role: Role) {
+        let has_own_vote = self.ballot.latest().voted == Some(self.local.key);
+        let is_legal = match role {
+            Role::Candidate { .. } => has_own_vote && matches!(self.role, Role::Prospective { .. }),
+            Role::Leader(_) => has_own_vote && matches!(self.role, Role::Candidate { .. }),
+            _ => true,
+        };
+        assert!(is_legal, "{:?} cannot become {role:?}", self.role);
         self.calls.forget();
-        self.following = Following::default();
-        if !matches!(role, Role::Resigned) {
-            self.ending = None;
+        if matches!(role, Role::Leader(_) | Role::Follower(_)) {
+            self.timing.reset_backoff();
         }
-        if matches!(role, Role::Leader(_) | Role::Follower { .. }) {
-            self.elections_lost = 0;
-        }
-        let was = mem::replace(&mut self.role, role);
-        if matches!(was, Role::Leader(_)) {
-            self.refuse_parked();
-            if let Some(epoch) = self.announced.take() {
-                self.events.push_back(RaftEvent::LostLeadership { epoch });
+        if let Role::Leader(mut leader) = mem::replace(&mut self.role, role) {
+            self.refuse_parked(leader.purgatory_mut());
+            if let Some(epoch) = leader.announced() {
+                self.outbox.emit(RaftEvent::LostLeadership { epoch });
             }
         }
-        self.role_until = self.patience(cx.now.instant);
-        self.tell_leader();
+        let deadline = self.patience(cx.now.instant);
+        self.timing.set_role_deadline(deadline);
+        // The host learns of its own leadership from `BecameLeader` instead.
+        let leader = self.leader_id().filter(|id| *id != self.local.key.id);
+        self.outbox.notify_leader(self.epoch(), leader);
     }
 
-    /// Returns when a role has waited long enough.
     fn patience(&mut self, now: Instant) -> Option<Instant> {
         // A voter that the removal of its leader leaves alone still needs a timeout.
         if self.is_only_voter()
@@ -52,34 +54,19 @@ impl Raft {
             Role::Unattached { .. }
             | Role::Prospective { .. }
             | Role::Candidate { .. }
-            | Role::Resigned => Some(self.timing.election_end(now)),
-            Role::Follower { .. } | Role::Observer { leader: Some(_) } => {
-                Some(self.timing.fetch_end(now))
-            }
-            Role::Observer { leader: None } | Role::Leader(_) => None,
-        }
-    }
-
-    /// Says who leads when that changed; of its own leadership the host hears once it counts.
-    fn tell_leader(&mut self) {
-        let leader = self.leader_id().filter(|id| *id != self.local.key.id);
-        let told = leader.map(|leader| (self.epoch, leader));
-        if told != self.told_leader {
-            self.told_leader = told;
-            self.events.push_back(RaftEvent::LeaderChanged {
-                epoch: self.epoch,
-                leader,
-            });
+            | Role::Resigned(_) => Some(self.timing.election_end(now)),
+            Role::Follower(_) | Role::Observer(Some(_)) => Some(self.timing.fetch_end(now)),
+            Role::Observer(None) | Role::Leader(_) => None,
         }
     }
 
     pub(super) fn is_only_voter(&self) -> bool {
-        self.voters.len() == 1
-            && self.voters.contains(self.local.key)
-            && (self.has_voters || self.peers.witnesses.is_empty())
+        self.voters().len() == 1
+            && self.voters().contains(self.local.key)
+            && (self.membership.has_voters() || self.peers.witnesses.is_empty())
     }
 
-    /// Makes the state that follows in an epoch out of what is known of it.
+    /// Returns the election state to build on in `epoch`; a new epoch has no vote or leader.
     pub(super) fn next_state(&self, epoch: Epoch) -> ElectionState {
         let last = *self.ballot.latest();
         // Once the voters are durable here, an empty log would be a loss. Before that a power loss may still empty it.
@@ -95,51 +82,43 @@ impl Raft {
         }
     }
 
-    /// Returns whether nothing that was ever committed or promised can be here.
+    /// Returns whether this replica has neither entries nor a snapshot.
     pub(super) fn is_empty(&self) -> bool {
         self.log.end() == 0 && self.snapshots.latest().is_none()
     }
 
-    /// Returns whether something of the log, or what a snapshot took the place of, survives any crash.
     fn has_durable_log(&self) -> bool {
         self.log.flushed_end() > 0 || self.snapshots.latest().is_some()
     }
 
-    /// Decides the state of an epoch, which then is the present one.
+    /// Makes `state` and its epoch current, and starts to persist it.
     pub(super) fn decide(&mut self, cx: &mut RaftContext<'_>, state: ElectionState) {
         let path = self.state_path();
-        let decided = (state, self.founding.is_some());
+        let decided = (state, self.bootstrap.is_active());
         self.ballot
             .decide(cx.storage, self.local.owner, path, decided);
-        self.epoch = state.epoch;
     }
 
-    /// Takes note of an epoch, and of its leader, that a peer told.
+    /// Applies the epoch and leader that a peer reported.
     pub(super) fn learn(&mut self, cx: &mut RaftContext<'_>, epoch: Epoch, leader: Option<NodeId>) {
         let local = self.local.key.id;
         let leader = leader.filter(|id| *id != local);
-        if epoch > self.epoch {
+        if epoch > self.epoch() {
             match leader {
                 Some(leader) => self.become_follower(cx, epoch, leader),
                 None => self.become_unattached(cx, epoch),
             }
-        } else if epoch == self.epoch
-            && self.ended != Some(epoch)
+        } else if epoch == self.epoch()
             && let Some(leader) = leader
             && self.role.may_follow()
-            && self
-                .ballot
-                .latest()
-                .leader
-                .is_none_or(|known| known == leader)
+            && self.ballot.accepts_leader(leader)
         {
             self.become_follower(cx, epoch, leader);
         }
     }
 
-    /// Waits for a leader of an epoch.
     pub(super) fn become_unattached(&mut self, cx: &mut RaftContext<'_>, epoch: Epoch) {
-        if epoch > self.epoch {
+        if epoch > self.epoch() {
             let state = self.next_state(epoch);
             self.decide(cx, state);
         }
@@ -152,7 +131,7 @@ impl Raft {
         if self.is_voter() {
             Role::Unattached { leader: None }
         } else {
-            Role::Observer { leader: None }
+            Role::Observer(None)
         }
     }
 
@@ -163,87 +142,77 @@ impl Raft {
         };
         self.decide(cx, state);
         let role = if self.is_voter() {
-            Role::Follower { leader }
+            Role::Follower(FollowerState::new(leader))
         } else {
-            Role::Observer {
-                leader: Some(leader),
-            }
+            Role::Observer(Some(FollowerState::new(leader)))
         };
         self.enter(cx, role);
         self.plant_early_truncation(cx);
     }
 
-    /// Does what a role does at the end of its patience.
     pub(super) fn on_role_timeout(&mut self, cx: &mut RaftContext<'_>) -> Result<(), Refusal> {
         let now = cx.now.instant;
         if let Role::Leader(_) = &self.role {
             self.maybe_resign(cx);
             return Ok(());
         }
-        if self.role_until.is_none_or(|until| now < until) {
+        if self.timing.role_deadline().is_none_or(|until| now < until) {
             return Ok(());
         }
         match &self.role {
-            Role::Unattached { .. } | Role::Follower { .. } | Role::Resigned if self.is_busy() => {
-                // What is being cut off must not be counted in an election.
-                self.role_until = Some(now.plus_millis(self.config.retry_backoff_ms.max(1)));
+            Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_) if self.is_busy() => {
+                // Entries that are being truncated must not count in an election.
+                let retry = now.plus_millis(self.config.retry_backoff_ms.max(1));
+                self.timing.set_role_deadline(Some(retry));
                 Ok(())
             }
-            Role::Unattached { .. } | Role::Follower { .. } | Role::Resigned => {
+            Role::Unattached { .. } | Role::Follower(_) | Role::Resigned(_) => {
                 self.become_prospective(cx)
             }
             Role::Candidate { .. } => {
-                self.elections_lost = self.elections_lost.saturating_add(1);
+                self.timing.count_lost_election();
                 self.become_prospective(cx)
             }
-            Role::Prospective { votes, .. } if votes.are_enough_of(&self.voters) => {
+            Role::Prospective { votes, .. } if votes.are_enough_of(self.membership.voters()) => {
                 self.stand_for_election(cx)
             }
-            Role::Prospective { leader, .. } => {
-                let role = match leader {
-                    Some(leader) => Role::Follower { leader: *leader },
-                    None => Role::Unattached { leader: None },
-                };
-                self.enter(cx, role);
+            Role::Prospective { .. } => {
+                self.on_election_lost(cx);
                 Ok(())
             }
-            // It could not fetch, and could not look for the leader either.
-            Role::Observer { .. } if !self.may_promise(cx) => {
+            // The disk kept the observer from fetching, and would block leader discovery too.
+            Role::Observer(_) if !self.may_promise(cx) => {
                 self.await_disk(cx);
                 Ok(())
             }
-            Role::Observer { .. } => {
-                self.enter(cx, Role::Observer { leader: None });
+            Role::Observer(_) => {
+                self.enter(cx, Role::Observer(None));
                 Ok(())
             }
             Role::Leader(_) => Ok(()),
         }
     }
 
-    /// Takes notice that an election cannot be won any more.
     pub(super) fn on_election_lost(&mut self, cx: &RaftContext<'_>) {
         let now = cx.now.instant;
         match &self.role {
             Role::Prospective { leader, .. } => {
                 let role = match leader {
-                    Some(leader) => Role::Follower { leader: *leader },
+                    Some(leader) => Role::Follower(FollowerState::new(*leader)),
                     None => Role::Unattached { leader: None },
                 };
                 self.enter(cx, role);
             }
-            Role::Candidate { .. } => {
-                let lost = self.elections_lost.saturating_add(1);
-                self.role_until = Some(self.timing.next_election(now, lost));
-            }
+            Role::Candidate { .. } => self.timing.back_off(now),
             Role::Unattached { .. }
-            | Role::Follower { .. }
+            | Role::Follower(_)
             | Role::Leader(_)
-            | Role::Resigned
-            | Role::Observer { .. } => {}
+            | Role::Resigned(_)
+            | Role::Observer(_) => {}
         }
     }
 
-    /// Makes the calls that the role wants to make now.
+    /// Sends the requests that the current role has due.
     pub(super) fn call_peers(&mut self, cx: &mut RaftContext<'_>) {
         match &self.role {
             Role::Prospective { votes, .. } => {
@@ -255,22 +224,15 @@ impl Raft {
                 self.ask_for_votes(cx, &votes, false);
             }
             Role::Leader(_) => self.remind_voters(cx),
-            Role::Resigned => self.tell_end(cx),
-            Role::Follower { leader } => {
-                let leader = *leader;
-                self.maybe_fetch(cx, leader);
+            Role::Resigned(_) => self.tell_end(cx),
+            Role::Follower(state) | Role::Observer(Some(state)) => {
+                self.maybe_fetch(cx, state.leader())
             }
-            Role::Observer {
-                leader: Some(leader),
-            } => {
-                let leader = *leader;
-                self.maybe_fetch(cx, leader);
-            }
-            Role::Observer { leader: None } => self.look_for_leader(cx),
+            Role::Observer(None) => self.look_for_leader(cx),
             Role::Candidate { .. } | Role::Unattached { .. } => {}
         }
-        if !self.is_closing {
-            self.maybe_install(cx);
+        if !self.lifecycle.is_closing() {
+            self.snapshots.write_fetched(cx.storage);
         }
     }
 
@@ -279,7 +241,7 @@ impl Raft {
         // Their responses lead a voter with an outdated voter set to the leader.
         let servers = self.peers.bootstrap_servers.iter().filter(|_| is_pre_vote);
         let asked: Vec<NodeId> = self
-            .voters
+            .voters()
             .iter()
             .map(|voter| voter.id)
             .chain(servers.copied())

@@ -1,4 +1,4 @@
-//! Who votes: replicas, the voter set, and its record in the log (KIP-853).
+//! Defines replica keys, the voter set and its control record (KIP-853).
 
 use std::collections::BTreeMap;
 
@@ -9,15 +9,14 @@ use super::{
     encoding::{Reader, Writer},
 };
 
-/// A replica of the metadata log: a node together with the disk it keeps the log on.
+/// Identifies a replica of the metadata log by node id and directory id.
 ///
-/// A node that lost its disk comes back under another directory id and is another replica: its votes and its copies of
-/// records are gone with the disk.
+/// A node that lost its disk returns with a new directory id. It is a different replica, because its votes and records are gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ReplicaKey {
-    /// The node.
+    /// The replica's `node.id`.
     pub id: NodeId,
-    /// Its directory.
+    /// The id of its metadata directory.
     pub directory: Uuid,
 }
 
@@ -26,20 +25,20 @@ pub struct ReplicaKey {
 pub struct Endpoint {
     /// Name of the listener.
     pub name: String,
-    /// Host.
+    /// The host name or IP address.
     pub host: String,
-    /// Port.
+    /// The TCP port.
     pub port: u16,
 }
 
 /// A member of the voter set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// The node.
+    /// The voter's `node.id`.
     pub id: NodeId,
-    /// Its directory; unknown for a configured voter that has not answered yet.
+    /// The directory id; unknown for a configured voter that has not reported it yet.
     pub directory: Option<Uuid>,
-    /// Where it listens.
+    /// The voter's controller listeners.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -63,7 +62,7 @@ impl Voter {
     }
 }
 
-/// The voters, by node id. Every count of votes or copies iterates over this set and nothing else.
+/// The voters, by node id. Elections and commits count only members of this set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
     voters: BTreeMap<NodeId, Voter>,
@@ -78,7 +77,7 @@ impl VoterSet {
         }
     }
 
-    /// Returns whether this very replica votes.
+    /// Returns whether a voter matches the replica's node id and directory id.
     #[must_use]
     pub fn contains(&self, replica: ReplicaKey) -> bool {
         self.voters
@@ -103,7 +102,7 @@ impl VoterSet {
         self.voters.len()
     }
 
-    /// Returns whether nobody votes.
+    /// Returns whether there are no voters.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()
@@ -154,10 +153,10 @@ impl VoterSet {
         out.finish()
     }
 
-    /// Reads the value of a voters record.
+    /// Decodes the value of a voters record.
     ///
     /// # Errors
-    /// Says why the value is not a voters record.
+    /// The value is malformed.
     pub(super) fn decode(value: &[u8]) -> Result<Self, ControlFault> {
         let mut from = Reader::new(value);
         from.version(RECORD_VERSION)?;
@@ -266,7 +265,7 @@ mod tests {
     fn malformed_record_is_refused() {
         let good = VoterSet::new([voter(1, 7), voter(2, 8)]).encode();
         for at in 0..good.len() {
-            assert!(VoterSet::decode(&good[..at]).is_err(), "cut at {at}");
+            assert!(VoterSet::decode(&good[..at]).is_err(), "truncated at {at}");
         }
         let mut long = good;
         long.push(0);

@@ -1,4 +1,4 @@
-//! From an empty folder to a leader, and back after a restart.
+//! Tests bootstrap from an empty directory, and restarts.
 
 use bytes::Bytes;
 
@@ -71,7 +71,7 @@ fn restart_leads_a_new_epoch_with_all_that_was_committed() {
     assert_eq!(host.state.len(), 2 + 8);
     assert_eq!(
         host.leader_depth, 4,
-        "the log's recovery syncs what it keeps past the mark"
+        "recovery fsyncs the records above the flushed offset"
     );
 }
 
@@ -249,7 +249,7 @@ fn close_makes_everything_durable_and_takes_nothing_more() {
     world.start_well(clean);
 }
 
-/// Ends a founding with the operations done so far, of which everything reached the disk.
+/// Interrupts a bootstrap after `ops` operations, all of which reach the disk.
 fn unfinished(world: &mut World, ops: usize) {
     let mut host = world.start(config());
     while host.performed < ops && host.step(world) {}
@@ -280,7 +280,7 @@ fn torn_vote_beside_a_log_that_was_synced_is_refused() {
     assert!(refusal.contains("is corrupt"), "{refusal}");
 }
 
-/// Settings of a voter whose identity was drawn just now.
+/// Settings of a voter with a newly generated identity.
 fn stranger() -> RaftConfig {
     RaftConfig {
         is_new_identity: true,

@@ -11,20 +11,19 @@ use super::{
     host::{Host, World, config},
 };
 
-/// How an incarnation ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
     /// The process dies; the page cache stays.
     Kill,
-    /// The power fails; some of what was not synced stays.
+    /// A power loss that preserves some unsynced data.
     Power,
-    /// The power fails; nothing that was not synced stays.
+    /// A power loss that drops all unsynced data.
     TotalPower,
 }
 
 const ENDS: [End; 3] = [End::Kill, End::Power, End::TotalPower];
 
-/// A snapshot after some four appends, one segment for three of them, nothing old kept.
+/// Snapshots about every four appends, rolls every three, and retains nothing old.
 fn small() -> RaftConfig {
     RaftConfig {
         segment_bytes: 400,
@@ -34,8 +33,7 @@ fn small() -> RaftConfig {
     }
 }
 
-/// Starts, leads, appends one batch after another, and ends in the middle after `ops` operations; false when it came to
-/// its end before that.
+/// Starts a leader, appends batches, and crashes after `ops` operations. Returns false if the run finished first.
 fn live(
     world: &mut World,
     config: RaftConfig,
@@ -47,7 +45,7 @@ fn live(
     let ops = if fault.is_some() { usize::MAX } else { ops };
     let mut appended = 0;
     while host.performed < ops {
-        // Appends meet others under way, or find nothing to do.
+        // Append both while idle and while other appends are in flight.
         if host.raft.is_leader() && appended < 12 && (host.is_idle() || world.dice.roll(12) == 0) {
             let record = format!("{appended} {}", "x".repeat(60));
             host.append(world, &[&record, "y"]).expect("a leader");
@@ -60,7 +58,7 @@ fn live(
 }
 
 fn end(world: &mut World, mut host: Host, end: End) {
-    // The last operation may be done without anybody hearing of it.
+    // The last operation may take effect without its completion being delivered.
     if world.dice.roll(2) == 0 {
         host.step_unseen(world);
     }
@@ -72,7 +70,7 @@ fn end(world: &mut World, mut host: Host, end: End) {
     }
 }
 
-/// Restarts on what is left and checks that nothing promised is missing, twice: the first restart must not break it either.
+/// Restarts and checks that no committed record is missing; twice, since the first restart could lose one too.
 fn recovers(world: &mut World, config: &RaftConfig) {
     for _ in 0..2 {
         let mut host = world.start_well(config.clone());
@@ -152,7 +150,7 @@ fn replica_whose_storage_fails_stops_by_name_and_loses_nothing() {
     }
 }
 
-/// A restart on what a run with a planted bug left behind: what a checker would say about it.
+/// Restarts after a run with a planted bug, and returns any violation.
 #[cfg(feature = "planted-bugs")]
 fn verdict(world: &mut World) -> Result<(), String> {
     world.planted = crate::planted::PlantedSet::NONE;
@@ -165,7 +163,7 @@ fn verdict(world: &mut World) -> Result<(), String> {
     }
 }
 
-/// Restarts with a planted bug until a power loss at some operation shows it, and returns how.
+/// Tries a power loss at each operation until one exposes the planted bug, and returns the violation.
 #[cfg(feature = "planted-bugs")]
 fn hunt(bug: crate::planted::Planted) -> Option<String> {
     for seed in 0..4 {

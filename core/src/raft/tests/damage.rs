@@ -1,11 +1,10 @@
-//! Bytes changed behind the replica's back: it repairs, goes on or refuses by name, and never says anything else than what was
-//! committed.
+//! Tests on-disk corruption: the replica repairs it, continues or fails with a specific error, and emits only committed records.
 
 use crate::{raft::RaftConfig, storage::FaultKind};
 
 use super::host::{FOLDER, Host, World, config};
 
-/// A folder with a snapshot, some segments and records behind it, left by a process that was killed.
+/// The directory of a killed process, with a snapshot and several segments of later records.
 fn lived_in() -> World {
     let mut world = World::new(21);
     let mut host = world.start_well(small());
@@ -28,7 +27,7 @@ fn small() -> RaftConfig {
     }
 }
 
-/// Starts on a damaged folder; true when it refused.
+/// Starts on a corrupt directory, and returns whether startup failed.
 fn refuses(world: &mut World, what: &str) -> bool {
     let mut host = world.start(small());
     host.settle(world);
@@ -56,7 +55,7 @@ fn no_damaged_byte_in_the_folder_loses_or_changes_a_committed_record() {
             refusals += usize::from(refuses(&mut damaged, &format!("{file} at {at}")));
         }
     }
-    assert!(refusals > 400, "only {refusals} refusals");
+    assert!(refusals > 400, "only {refusals} failed starts");
 }
 
 #[test]
@@ -67,7 +66,7 @@ fn no_cut_or_missing_file_loses_or_changes_a_committed_record() {
         for keep in (0..len).step_by(7) {
             let mut cut = world.clone();
             cut.disk.tamper(&file, |bytes| bytes.truncate(keep));
-            refuses(&mut cut, &format!("{file} cut to {keep}"));
+            refuses(&mut cut, &format!("{file} truncated to {keep}"));
         }
         let mut gone = world.clone();
         gone.disk.remove(&file);
@@ -148,5 +147,5 @@ fn stalled_sync_of_the_mark_leaves_no_deadline_in_the_past() {
     host.tick(&mut world, 60_000);
     assert_eq!(host.raft.deadline(), None);
     host.settle(&mut world);
-    assert_eq!(host.raft.deadline(), None, "the mark is durable");
+    assert_eq!(host.raft.deadline(), None, "the flushed offset is durable");
 }

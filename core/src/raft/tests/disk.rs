@@ -1,4 +1,4 @@
-//! A disk in memory that knows what is synced: the page cache, and what a power loss leaves of it.
+//! Simulates a disk with a page cache, fsync and power loss.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::storage::{DirEntry, EntryKind, FaultKind, FileId, FileOp, OpResult, StorageFault};
 
-/// A small generator, so that a seed tells the whole run.
+/// A small seeded random number generator.
 #[derive(Clone, Debug)]
 pub(super) struct Dice(u64);
 
@@ -29,7 +29,7 @@ struct Content {
     durable: Vec<u8>,
 }
 
-/// A change of a folder's entries that is not durable yet.
+/// A directory change that is not durable yet.
 #[derive(Clone, Debug)]
 enum Change {
     Link(String, Node),
@@ -43,7 +43,7 @@ enum Node {
     Dir,
 }
 
-/// What a sync promises: the state of its files and folders when it was submitted.
+/// The state that an fsync makes durable: its files and directories at submission.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promise {
     files: Vec<(usize, Vec<u8>)>,
@@ -53,18 +53,18 @@ pub(super) struct Promise {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Disk {
     contents: Vec<Content>,
-    /// Entries by whole path, as everybody sees them.
+    /// The visible entries, by full path.
     cached: BTreeMap<String, Node>,
     durable: BTreeMap<String, Node>,
-    /// Changes by folder, in order, that are not durable.
+    /// Unsynced changes per directory, in order.
     changes: BTreeMap<String, Vec<Change>>,
     open: BTreeMap<FileId, usize>,
-    /// How often files were damaged or cut behind the program's back is up to the test; this counts syncs done.
+    /// The number of completed fsyncs.
     pub(super) syncs: usize,
 }
 
 impl Disk {
-    /// Does an operation in the page cache. A sync makes durable what it promised.
+    /// Applies an operation to the page cache. An fsync persists the state captured at its submission.
     pub(super) fn run(&mut self, op: FileOp, promise: Promise) -> Result<OpResult, StorageFault> {
         let not_found = StorageFault::new(FaultKind::NotFound);
         match op {
@@ -123,7 +123,7 @@ impl Disk {
                 self.change(Change::Unlink(path.relative().into()));
             }
             FileOp::RemoveDir { dir } => {
-                // Whoever finds the folder again after a power loss finds it as it was when it was last synced.
+                // A directory that reappears after a power loss has its last fsynced state.
                 self.changes.remove(dir.relative());
                 self.change(Change::Unlink(dir.relative().into()));
             }
@@ -134,7 +134,6 @@ impl Disk {
         Ok(OpResult::Done)
     }
 
-    /// Notes what a sync submitted now promises: what has completed by now.
     pub(super) fn promise(&self, op: &FileOp) -> Promise {
         let FileOp::Sync { files, dirs } = op else {
             return Promise::default();
@@ -161,7 +160,7 @@ impl Disk {
             self.contents[content].durable = bytes;
         }
         for (dir, changes) in promise.dirs {
-            // Another sync of the folder may have come first and taken some of the changes.
+            // Another fsync of the directory may already have persisted some changes.
             let pending = self.changes.entry(dir).or_default();
             let taken: Vec<_> = pending.drain(..changes.min(pending.len())).collect();
             for change in taken {
@@ -175,7 +174,7 @@ impl Disk {
         self.open.clear();
     }
 
-    /// Cuts the power: of what was not synced, the dice keep what they like.
+    /// Drops a random part of the unsynced data.
     pub(super) fn power_loss(&mut self, dice: &mut Dice) {
         self.open.clear();
         for content in &mut self.contents {
@@ -184,14 +183,14 @@ impl Disk {
                 0 => {}
                 1 => kept.clone_from(&content.cached),
                 2 => {
-                    // A torn tail: some bytes beyond what was synced.
+                    // A torn tail: some unsynced bytes survive.
                     let cut = dice.roll(content.cached.len() + 1);
                     if cut > kept.len() && content.cached.starts_with(&kept) {
                         kept.extend_from_slice(&content.cached[kept.len()..cut]);
                     }
                 }
                 _ => {
-                    // The length is known, some of the bytes are not.
+                    // The length survives, but some of the bytes do not.
                     if content.cached.starts_with(&kept) {
                         let from = kept.len();
                         kept.resize(content.cached.len(), 0);
@@ -219,7 +218,7 @@ impl Disk {
         self.cached = self.durable.clone();
     }
 
-    /// Cuts the power: nothing that was not synced stays.
+    /// Drops all unsynced data.
     pub(super) fn power_loss_total(&mut self) {
         for content in &mut self.contents {
             content.cached.clone_from(&content.durable);
@@ -228,7 +227,6 @@ impl Disk {
         self.power_loss(&mut Dice::new(0));
     }
 
-    /// Returns what a total power loss would leave of a file.
     pub(super) fn durable_content(&self, path: &str) -> Option<&[u8]> {
         let is_there = ancestors(path).all(|dir| self.durable.get(dir) == Some(&Node::Dir));
         match self.durable.get(path) {
@@ -237,7 +235,6 @@ impl Disk {
         }
     }
 
-    /// Returns the files in a folder.
     pub(super) fn files(&self, dir: &str) -> Vec<String> {
         let files = self
             .cached
@@ -246,7 +243,7 @@ impl Disk {
         files.map(|(path, _)| path.clone()).collect()
     }
 
-    /// Changes a file behind the program's back, durably.
+    /// Changes a file durably, bypassing the replica.
     pub(super) fn tamper(&mut self, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let Some(Node::File(content)) = self.cached.get(path) else {
             panic!("no file {path}");
@@ -256,13 +253,11 @@ impl Disk {
         content.durable.clone_from(&content.cached);
     }
 
-    /// Removes a file behind the program's back, durably.
     pub(super) fn remove(&mut self, path: &str) {
         self.cached.remove(path);
         self.durable.remove(path);
     }
 
-    /// Puts a file there behind the program's back, durably.
     pub(super) fn put(&mut self, path: &str, bytes: &[u8]) {
         let content = Content {
             cached: bytes.to_vec(),

@@ -22,13 +22,12 @@ use crate::{
 
 use super::disk::{Dice, Disk, Promise};
 
-/// The folder of the metadata log.
 pub(super) const FOLDER: &str = "__cluster_metadata-0";
 pub(super) const CLUSTER: &str = "this-cluster";
 pub(super) const NODE: NodeId = NodeId(1);
 const OWNER: Owner = Owner(7);
 
-/// What outlives every incarnation: the disk, and what was ever promised.
+/// The state that survives restarts: the disk and the commit history.
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) disk: Disk,
@@ -37,7 +36,7 @@ pub(super) struct World {
     pub(super) directory: Uuid,
     pub(super) now_ms: u64,
     pub(super) planted: PlantedSet,
-    /// The records that any incarnation ever said were committed, in order.
+    /// The records that any incarnation reported as committed, in order.
     pub(super) promised: Vec<Bytes>,
     /// The latest epoch that any incarnation led.
     led: Epoch,
@@ -58,7 +57,7 @@ pub(super) struct Host {
     pub(super) performed: usize,
     /// The operation that fails, and how.
     pub(super) fail_at: Option<(usize, FaultKind)>,
-    /// Syncs in a row that led to what happens now.
+    /// The number of sequential fsyncs that led to the current step.
     depth: usize,
     pub(super) leader_depth: usize,
     applied: Offset,
@@ -140,7 +139,7 @@ impl World {
         host
     }
 
-    /// Starts an incarnation that must become the leader, and checks that it kept every promise.
+    /// Starts an incarnation that must become leader with every committed record.
     pub(super) fn start_well(&mut self, config: RaftConfig) -> Host {
         let mut host = self.start(config);
         host.settle(self);
@@ -150,12 +149,12 @@ impl World {
         host
     }
 
-    /// Starts an incarnation that must refuse, and returns why.
+    /// Starts an incarnation that must fail, and returns the error.
     pub(super) fn start_refused(&mut self, config: RaftConfig) -> String {
         let mut host = self.start(config);
         host.settle(self);
         assert!(!host.raft.is_leader());
-        host.fatal.expect("a refusal")
+        host.fatal.expect("a fatal error")
     }
 
     pub(super) fn check_promises(&self, host: &Host) {
@@ -216,13 +215,13 @@ impl Host {
         self.call(world, |raft, cx| raft.append(cx, records))
     }
 
-    /// Lets time pass, runs what comes due, and performs all that follows.
+    /// Advances time, fires timers, and performs the resulting I/O.
     pub(super) fn pass(&mut self, world: &mut World, millis: u64) {
         self.tick(world, millis);
         self.settle(world);
     }
 
-    /// Lets time pass and runs what comes due, while the storage stands still.
+    /// Advances time and fires timers while storage is stalled.
     pub(super) fn tick(&mut self, world: &mut World, millis: u64) {
         world.now_ms += millis;
         if self
@@ -234,7 +233,7 @@ impl Host {
         }
     }
 
-    /// Hands in the state as a snapshot, asked for or not.
+    /// Submits the state as a snapshot, whether or not one was requested.
     pub(super) fn write_snapshot(&mut self, world: &mut World, at: Offset) {
         let state = self.state.clone();
         self.call(world, |raft, cx| raft.write_snapshot(cx, at, state));
@@ -250,12 +249,11 @@ impl Host {
         self.settle(world);
     }
 
-    /// Tells the replica that its new identity is durable.
     pub(super) fn identity_written(&mut self, world: &mut World) {
         self.call(world, |raft, cx| raft.identity_written(cx));
     }
 
-    /// Hands in a peer's request and returns the error of the reply, which must come at once.
+    /// Delivers a peer's request, and returns the error code of the immediate response.
     pub(super) fn asked_by_a_peer(&mut self, world: &mut World, request: PeerRequest) -> ErrorCode {
         self.call(world, |raft, cx| {
             raft.on_peer_request(cx, request, PeerTicket(1));
@@ -371,7 +369,6 @@ impl Host {
         }
     }
 
-    /// Checks what must hold after every step.
     fn check_rules(&self, world: &World) {
         let probe = self.raft.probe();
         if self.fatal.is_some() || probe.log_end == 0 && probe.role != "Leader" {
@@ -387,8 +384,8 @@ impl Host {
                 "committed beyond what is synced"
             );
         }
-        if self.raft.founding.is_some() {
-            assert_eq!(probe.high_watermark, 0, "committed before it is founded");
+        if self.raft.bootstrap.is_active() {
+            assert_eq!(probe.high_watermark, 0, "committed during the bootstrap");
         } else if probe.role == "Leader" {
             let content = world
                 .disk
@@ -404,10 +401,10 @@ impl Host {
         }
     }
 
-    /// Notes at its end which epoch this incarnation led: no other may. Of a founding that did not end nobody has heard.
+    /// Records the epoch that this incarnation led, which no other may lead. An interrupted bootstrap was never visible.
     pub(super) fn end(self, world: &mut World) {
         let probe = self.raft.probe();
-        if probe.role == "Leader" && self.raft.founding.is_none() {
+        if probe.role == "Leader" && !self.raft.bootstrap.is_active() {
             assert!(probe.epoch > world.led, "one epoch was led twice");
             world.led = probe.epoch;
         }

@@ -1,4 +1,4 @@
-//! One replica on a disk that can lose power, fail, or be tampered with; and several of them as a quorum.
+//! Tests single replicas and whole quorums under power loss, I/O errors and corruption.
 
 mod bootstrap;
 mod crash;

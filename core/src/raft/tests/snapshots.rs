@@ -1,4 +1,4 @@
-//! Snapshots: when they are made, what the log may then forget, and how a restart uses them.
+//! Tests snapshot creation, log retention, and restarts from a snapshot.
 
 use crate::{
     ids::Epoch,
@@ -7,7 +7,7 @@ use crate::{
 
 use super::host::{FOLDER, Host, World, config};
 
-/// Settings under which a snapshot is made after some ten records, and nothing old is kept.
+/// Snapshots about every ten records, and retains nothing old.
 fn eager() -> RaftConfig {
     RaftConfig {
         segment_bytes: 600,
@@ -151,7 +151,7 @@ fn damaged_snapshot_is_refused_by_name_once_the_log_starts_behind_it() {
     let mut world = World::new(7);
     let mut host = world.start_well(eager());
     append_many(&mut host, &mut world, 60);
-    // Only a segment that is gone from the disk is gone for a restart.
+    // A restart would recover any segment that is still on disk.
     host.pass(&mut world, 61_000);
     host.end(&mut world);
     let snapshots = names(&world, ".checkpoint");

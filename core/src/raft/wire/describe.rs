@@ -1,4 +1,4 @@
-//! The answer to DescribeQuorum.
+//! Builds DescribeQuorum responses.
 
 use crate::{
     protocol::{
@@ -15,7 +15,7 @@ use crate::{
 
 use super::{PARTITION, TOPIC, listeners, only, text, topic};
 
-/// Says whether a DescribeQuorum request asks for the one quorum that there is.
+/// Returns whether a DescribeQuorum request is for the metadata partition.
 #[must_use]
 pub fn asks_for_metadata_quorum(request: &question::DescribeQuorumRequestData) -> bool {
     let partition = only(
@@ -26,7 +26,7 @@ pub fn asks_for_metadata_quorum(request: &question::DescribeQuorumRequestData) -
     partition.is_ok()
 }
 
-/// Writes the answer to a DescribeQuorum request for anything else.
+/// Builds the response to a DescribeQuorum request for any other partition.
 #[must_use]
 pub fn unknown_quorum(
     request: &question::DescribeQuorumRequestData,
@@ -47,8 +47,8 @@ pub fn unknown_quorum(
     unrefused().with_topics(topics.collect())
 }
 
-/// Writes the answer to a DescribeQuorum request for the metadata log, for a version; without a description this node does not
-/// lead, and says so.
+/// Builds the DescribeQuorum response for the metadata partition. Without a description, it reports that this node is not the
+/// leader.
 #[must_use]
 pub fn describe_quorum_response(
     description: Option<&QuorumDescription>,
@@ -95,7 +95,7 @@ const TIMES_FROM: i16 = 1;
 /// The first version with directory ids and the nodes' listeners.
 const NODES_FROM: i16 = 2;
 
-/// An answer without an error of its own; Kafka says that with an empty text, although null would be allowed.
+/// A response without a top-level error. Kafka sends an empty error message, although null is allowed.
 fn unrefused() -> answer::DescribeQuorumResponseData {
     answer::DescribeQuorumResponseData::default().with_error_message(Some(text("")))
 }

@@ -1,11 +1,11 @@
-//! Vote, BeginQuorumEpoch, EndQuorumEpoch.
+//! Converts Vote, BeginQuorumEpoch and EndQuorumEpoch messages.
 
 use crate::{
     ids::{Epoch, NodeId},
     protocol::messages::quorum::{
         begin_quorum_epoch_request as begin, begin_quorum_epoch_response as begin_answer,
         end_quorum_epoch_request as end, end_quorum_epoch_response as end_answer,
-        vote_request as vote, vote_response as vote_answer,
+        vote_request as vote, vote_response,
     },
     raft::{
         messages::{
@@ -51,7 +51,7 @@ pub fn vote_request(request: &VoteRequest) -> vote::VoteRequestData {
 /// Reads a Vote request.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, WireFault> {
     let partition = only(
         &data.topics,
@@ -80,40 +80,40 @@ pub fn read_vote_request(data: &vote::VoteRequestData) -> Result<VoteRequest, Wi
     })
 }
 
-/// Writes the answer to a Vote request.
+/// Writes a Vote response.
 #[must_use]
 pub fn vote_response(
     reply: &PeerReply,
     leader: Option<(NodeId, &Endpoint)>,
-) -> vote_answer::VoteResponseData {
+) -> vote_response::VoteResponseData {
     if is_whole(reply) {
-        return vote_answer::VoteResponseData::default().with_error_code(reply.error.code());
+        return vote_response::VoteResponseData::default().with_error_code(reply.error.code());
     }
-    let partition = vote_answer::PartitionData::default()
+    let partition = vote_response::PartitionData::default()
         .with_partition_index(PARTITION)
         .with_error_code(reply.error.code())
         .with_leader_id(node_or_nobody(reply.leader))
         .with_leader_epoch(epoch_or_none(reply.epoch))
         .with_vote_granted(reply.body == ReplyBody::Vote { granted: true });
-    let data = vote_answer::TopicData::default()
+    let data = vote_response::TopicData::default()
         .with_topic_name(topic())
         .with_partitions(vec![partition]);
     let endpoint = leader.map(|(id, at)| {
-        vote_answer::NodeEndpoint::default()
+        vote_response::NodeEndpoint::default()
             .with_node_id(id.0)
             .with_host(text(&at.host))
             .with_port(at.port)
     });
-    vote_answer::VoteResponseData::default()
+    vote_response::VoteResponseData::default()
         .with_topics(vec![data])
         .with_node_endpoints(endpoint.into_iter().collect())
 }
 
-/// Reads the answer to a Vote request.
+/// Reads a Vote response.
 ///
 /// # Errors
-/// Says what in it no replica sends.
-pub fn read_vote_response(data: &vote_answer::VoteResponseData) -> Result<PeerReply, WireFault> {
+/// The message names the wrong partition or has an invalid field.
+pub fn read_vote_response(data: &vote_response::VoteResponseData) -> Result<PeerReply, WireFault> {
     let partition = only(
         &data.topics,
         |topic| (topic.topic_name.as_str() == TOPIC, &topic.partitions[..]),
@@ -165,7 +165,7 @@ pub fn begin_request(request: &BeginQuorumEpochRequest) -> begin::BeginQuorumEpo
 /// Reads a BeginQuorumEpoch request.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_begin_request(
     data: &begin::BeginQuorumEpochRequestData,
 ) -> Result<BeginQuorumEpochRequest, WireFault> {
@@ -196,7 +196,7 @@ fn leader(id: i32, leader_epoch: i32) -> Result<(NodeId, Epoch), WireFault> {
     Ok((node(id, "LeaderId")?, epoch(leader_epoch, "LeaderEpoch")?))
 }
 
-/// Writes the answer to a BeginQuorumEpoch request.
+/// Writes a BeginQuorumEpoch response.
 #[must_use]
 pub fn begin_response(
     reply: &PeerReply,
@@ -225,10 +225,10 @@ pub fn begin_response(
         .with_node_endpoints(endpoint.into_iter().collect())
 }
 
-/// Reads the answer to a BeginQuorumEpoch request.
+/// Reads a BeginQuorumEpoch response.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_begin_response(
     data: &begin_answer::BeginQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {
@@ -280,7 +280,7 @@ pub fn end_request(request: &EndQuorumEpochRequest) -> end::EndQuorumEpochReques
 /// Reads an EndQuorumEpoch request; version 0 names successors without their directories.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_end_request(
     data: &end::EndQuorumEpochRequestData,
 ) -> Result<EndQuorumEpochRequest, WireFault> {
@@ -319,7 +319,7 @@ pub fn read_end_request(
     })
 }
 
-/// Writes the answer to an EndQuorumEpoch request.
+/// Writes an EndQuorumEpoch response.
 #[must_use]
 pub fn end_response(
     reply: &PeerReply,
@@ -348,10 +348,10 @@ pub fn end_response(
         .with_node_endpoints(endpoint.into_iter().collect())
 }
 
-/// Reads the answer to an EndQuorumEpoch request.
+/// Reads an EndQuorumEpoch response.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_end_response(
     data: &end_answer::EndQuorumEpochResponseData,
 ) -> Result<PeerReply, WireFault> {

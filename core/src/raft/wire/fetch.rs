@@ -1,5 +1,6 @@
-//! Fetch of the metadata log. Requests are read into and answers written from the structs of the hot path, in which records are
-//! slots; a replica's own requests and the answers to them are the wire crate's.
+//! Converts Fetch messages for the metadata log.
+//!
+//! The leader uses the hot path's structs, in which records are slots. The follower uses the wire crate's.
 
 use crate::{
     ids::{NodeId, Offset, Uuid},
@@ -68,7 +69,7 @@ pub fn is_metadata_fetch(request: &FetchRequest) -> bool {
 /// Reads a fetch.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_fetch_request(request: &FetchRequest) -> Result<FetchLogRequest, WireFault> {
     let metadata = Uuid::METADATA_TOPIC.into();
     let partition = only(
@@ -91,7 +92,7 @@ pub fn read_fetch_request(request: &FetchRequest) -> Result<FetchLogRequest, Wir
     Ok(FetchLogRequest {
         cluster_id: read_cluster(request.cluster_id.as_ref()),
         replica: ReplicaKey {
-            // An admin tool that reads the log is nobody, and fetches like an observer.
+            // An admin tool has no replica id, and fetches like an observer.
             id: NodeId(request.replica_id),
             directory: directory(partition.replica_directory_id),
         },
@@ -106,7 +107,7 @@ pub fn read_fetch_request(request: &FetchRequest) -> Result<FetchLogRequest, Wir
     })
 }
 
-/// Writes the answer to a fetch: the answer, whose records are slot 0, and the parts that go there.
+/// Builds a Fetch response whose records are slot 0, and returns the parts that fill the slot.
 #[must_use]
 pub fn fetch_response(
     reply: &PeerReply,
@@ -127,7 +128,7 @@ pub fn fetch_response(
         | ReplyBody::EndQuorumEpoch
         | ReplyBody::FetchSnapshot(_) => &empty,
     };
-    // Whoever is refused learns nothing of the log.
+    // An error response reveals no log offsets.
     let high_watermark = body.high_watermark.filter(|_| !reply.error.is_error());
     let mut partition = FetchPartitionResponse {
         partition_index: PARTITION,
@@ -180,10 +181,10 @@ pub fn fetch_response(
     (answer, parts)
 }
 
-/// Reads the answer to a fetch.
+/// Reads a Fetch response.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_fetch_response(data: &FetchResponseData) -> Result<PeerReply, WireFault> {
     let metadata = Uuid::METADATA_TOPIC.into();
     let partition = only(

@@ -1,9 +1,7 @@
-//! Between the quorum's own types and Kafka's messages: pure conversions, in both directions, for the one partition of the
-//! metadata log.
+//! Converts between the quorum's types and Kafka's messages for the metadata partition.
 //!
-//! What is written is filled for the newest version ([`VOTE`], [`BEGIN_QUORUM_EPOCH`], [`END_QUORUM_EPOCH`], [`FETCH`],
-//! [`FETCH_SNAPSHOT`]), which is the version that replicas speak to each other. What is read may be of any version: a field that
-//! an older one lacks reads as unknown.
+//! Messages are built for the newest version ([`VOTE`], [`BEGIN_QUORUM_EPOCH`], [`END_QUORUM_EPOCH`], [`FETCH`],
+//! [`FETCH_SNAPSHOT`]), which replicas use with each other. Any version can be read; a missing field is treated as unknown.
 
 mod describe;
 mod elections;
@@ -49,13 +47,13 @@ pub const FETCH: i16 = 18;
 /// The version of FetchSnapshot that is sent.
 pub const FETCH_SNAPSHOT: i16 = 1;
 
-/// Why a message is not one of the quorum's.
+/// Why a quorum message is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireFault {
-    /// It does not speak of exactly the one partition of the metadata log; Kafka answers INVALID_REQUEST.
+    /// The message does not name exactly the metadata partition. Kafka responds with INVALID_REQUEST.
     #[error("expected only partition 0 of __cluster_metadata")]
     Partition,
-    /// A field holds what no replica sends.
+    /// A field has an invalid value.
     #[error("field {field} is out of range")]
     Field {
         /// Its name in Kafka's schema.
@@ -64,12 +62,11 @@ pub enum WireFault {
     /// An error code that this release does not know.
     #[error("error code {code} is unknown")]
     ErrorCode {
-        /// The code.
+        /// The numeric code on the wire.
         code: i16,
     },
 }
 
-/// Name of the metadata topic.
 const TOPIC: &str = "__cluster_metadata";
 const PARTITION: i32 = 0;
 const NOBODY: i32 = -1;
@@ -90,7 +87,7 @@ fn read_cluster(id: Option<&KafkaString>) -> Option<String> {
     id.map(|id| id.as_str().to_owned())
 }
 
-/// Returns the only partition of the only topic, or says that there are others.
+/// Returns the only partition of the only topic, or an error.
 fn only<'a, T, P>(
     topics: &'a [T],
     partitions: impl Fn(&'a T) -> (bool, &'a [P]),
@@ -132,7 +129,7 @@ fn directory(id: KafkaUuid) -> Uuid {
     Uuid::from(id)
 }
 
-/// Reads who is meant; nobody in particular when the id is negative.
+/// Returns `None` for a negative id.
 fn maybe_voter(id: i32, directory_id: KafkaUuid) -> Option<ReplicaKey> {
     maybe_node(id).map(|id| ReplicaKey {
         id,
@@ -144,11 +141,10 @@ fn error(code: i16) -> Result<ErrorCode, WireFault> {
     ErrorCode::from_code(code).ok_or(WireFault::ErrorCode { code })
 }
 
-/// The part of an answer that is alike in all of them.
+/// The fields common to all responses.
 struct Head {
-    /// The error of the whole message.
+    /// The top-level error code.
     error: i16,
-    /// What stands in the partition, if there is one.
     partition: Option<HeadPartition>,
 }
 
@@ -182,7 +178,7 @@ impl Head {
     }
 }
 
-/// Whether the error of an answer is that of the whole message: then nothing is said of a partition.
+/// Returns whether the response has a top-level error, and so no partition.
 fn is_whole(reply: &PeerReply) -> bool {
     reply.epoch.is_none()
 }
@@ -191,7 +187,6 @@ fn epoch_or_none(epoch: Option<Epoch>) -> i32 {
     epoch.map_or(-1, |epoch| epoch.0)
 }
 
-/// Says where a node listens, by host and port.
 fn listeners(endpoints: &[Endpoint]) -> impl Iterator<Item = (KafkaString, KafkaString, u16)> {
     endpoints
         .iter()

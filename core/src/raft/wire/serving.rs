@@ -1,4 +1,4 @@
-//! What peers ask, off the wire, and what they are answered, onto it: in the version in which each of them speaks.
+//! Decodes peers' requests, and encodes each response in its request's version.
 
 use crate::{
     protocol::{
@@ -16,7 +16,7 @@ use super::{
     read_vote_request, vote_response,
 };
 
-/// A peer's request, as much of it as its answer needs.
+/// The parts of a peer's request that are needed to encode the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PeerCall {
     api: ApiKey,
@@ -25,9 +25,9 @@ pub struct PeerCall {
 }
 
 impl PeerCall {
-    /// Reads a request that came on a controller listener; `None` when it is not one between replicas of the quorum.
+    /// Decodes a request from a controller listener; `None` if it is not a Raft request.
     ///
-    /// A Fetch there is always about the metadata log. A request with a fault is to be answered by [`Self::refuse`].
+    /// A Fetch there is always for the metadata log. Respond to an invalid request with [`Self::refuse`].
     #[must_use]
     pub fn read(
         version: i16,
@@ -56,11 +56,11 @@ impl PeerCall {
         Some((call, request))
     }
 
-    /// Writes the frame that answers the request; `leader_at` is where the leader that the reply names listens to whoever asks.
+    /// Encodes the response frame. `leader_at` is the leader's endpoint for this peer.
     ///
     /// # Errors
     ///
-    /// Returns an [`EncodeError`] when the reply does not fit a frame.
+    /// Returns an [`EncodeError`] when the response does not fit a frame.
     pub fn answer(
         self,
         reply: &PeerReply,
@@ -74,7 +74,7 @@ impl PeerCall {
             ApiKey::BeginQuorumEpoch => begin_response(reply, leader).into(),
             ApiKey::EndQuorumEpoch => end_response(reply, leader).into(),
             ApiKey::FetchSnapshot => fetch_snapshot_response(reply, leader).into(),
-            // There is nothing else to answer: `read` makes no other call.
+            // `read` accepts no other API.
             _ => {
                 let (response, parts) = fetch_response(reply, leader);
                 let frame = encode_fetch_response(self.version, self.correlation_id, &response)?;
@@ -84,7 +84,7 @@ impl PeerCall {
         encode_response(self.version, self.correlation_id, body).map(Frame::Whole)
     }
 
-    /// Says whether answers of this version tell where the leader is (KIP-853).
+    /// Returns whether responses of this version include the leader's endpoint (KIP-853).
     const fn names_endpoints(self) -> bool {
         let since = match self.api {
             ApiKey::Fetch => 17,
@@ -93,7 +93,7 @@ impl PeerCall {
         self.version >= since
     }
 
-    /// Writes the frame that refuses the request: INVALID_REQUEST for the whole of it, as Kafka does.
+    /// Encodes a response with a top-level INVALID_REQUEST, as Kafka does.
     ///
     /// # Errors
     ///
@@ -127,13 +127,13 @@ impl PeerCall {
     }
 }
 
-/// Puts records where the answer left room for them.
+/// Fills the response's records slot.
 fn filled(frame: FetchFrame, mut records: Vec<Part>) -> Frame {
     let mut parts = Vec::with_capacity(frame.parts.len() + records.len());
     for part in frame.parts {
         match part {
             FramePart::Head(bytes) => parts.push(Part::Bytes(bytes)),
-            // An answer about one partition has one place for records.
+            // A single-partition response has one records slot.
             FramePart::Records(_) => parts.append(&mut records),
         }
     }

@@ -1,4 +1,4 @@
-//! FetchSnapshot.
+//! Converts FetchSnapshot messages.
 
 use bytes::{Bytes, BytesMut};
 
@@ -45,7 +45,7 @@ pub fn fetch_snapshot_request(from: &FetchSnapshotRequest) -> request::FetchSnap
 /// Reads a FetchSnapshot request.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_fetch_snapshot_request(
     data: &request::FetchSnapshotRequestData,
 ) -> Result<FetchSnapshotRequest, WireFault> {
@@ -71,7 +71,7 @@ pub fn read_fetch_snapshot_request(
     })
 }
 
-/// Writes the answer to a FetchSnapshot request. The piece is bytes, as this replica's answers are.
+/// Builds a FetchSnapshot response. The chunk must hold bytes, not file ranges.
 #[must_use]
 pub fn fetch_snapshot_response(
     reply: &PeerReply,
@@ -133,10 +133,10 @@ fn joined(parts: &[Part]) -> Bytes {
     }
 }
 
-/// Reads the answer to a FetchSnapshot request.
+/// Reads a FetchSnapshot response.
 ///
 /// # Errors
-/// Says what in it no replica sends.
+/// The message names the wrong partition or has an invalid field.
 pub fn read_fetch_snapshot_response(
     data: &answer::FetchSnapshotResponseData,
 ) -> Result<PeerReply, WireFault> {

@@ -1,4 +1,4 @@
-//! Every message there and back through the wire crate's bytes.
+//! Round-trips every message through the wire crate's encoding.
 
 use bytes::{Bytes, BytesMut};
 
@@ -264,7 +264,7 @@ fn answer_to_a_fetch_comes_back_with_its_records() {
     assert_eq!(answered(&answer), answer);
 }
 
-/// Writes an answer as a leader does and reads it as a replica does.
+/// Encodes a response as a leader does and decodes it as a follower does.
 fn answered(answer: &PeerReply) -> PeerReply {
     let (response, parts) = fetch_response(answer, None);
     let frame = encode_fetch_response(FETCH, 5, &response).expect("a frame");
@@ -283,7 +283,7 @@ fn answered(answer: &PeerReply) -> PeerReply {
         }
     }
     let mut body = bytes.freeze().slice(4 + 4 + 1..);
-    let data = FetchResponseData::read(&mut body, FETCH).expect("an answer");
+    let data = FetchResponseData::read(&mut body, FETCH).expect("a response");
     read_fetch_response(&data).expect("a replica's")
 }
 

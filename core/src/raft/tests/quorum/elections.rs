@@ -1,4 +1,4 @@
-//! Who leads, and who must not: founding, failover, disturbance, identity.
+//! Tests elections: bootstrap, failover, disruptive replicas and identity checks.
 
 use crate::{
     ids::{Epoch, Uuid},
@@ -12,7 +12,7 @@ use crate::{
 use super::{End, Quorum};
 
 fn fatal(quorum: &Quorum, id: usize) -> String {
-    quorum.live(id).fatal.clone().expect("a refusal")
+    quorum.live(id).fatal.clone().expect("a fatal error")
 }
 
 fn others(leader: usize) -> [usize; 2] {
@@ -171,7 +171,7 @@ fn stranger_at_a_voters_address_does_not_stop_an_observer() {
         quorum.start(stranger);
         quorum.cut(leader, 4);
         quorum.cut(4, leader);
-        // Long enough to ask each voter who leads.
+        // Long enough for leader discovery to try every voter.
         quorum.run(10_000);
         quorum.heal();
         assert!(quorum.append(leader));
@@ -183,7 +183,7 @@ fn stranger_at_a_voters_address_does_not_stop_an_observer() {
         assert_eq!(quorum.live(4).fatal, None);
         let mut events = quorum.live(4).events.iter();
         let has_warned = events.any(|event| matches!(event, RaftEvent::Warning { .. }));
-        assert!(has_warned, "seed {seed}: it never asked the stranger");
+        assert!(has_warned, "seed {seed}: no request to the foreign node");
         assert_eq!(quorum.ghost.violation, None);
     }
 }

@@ -1,7 +1,7 @@
-//! What must hold of a quorum, kept outside of it: who led, who voted, what was committed.
+//! Checks the quorum's invariants against a reference model of leaders, votes and commits.
 //!
-//! The names are those of the failure model. A violation is noted, not panicked on, so that a planted bug can be told by the name
-//! of what caught it.
+//! Invariants are named as in the failure model. A violation is recorded instead of panicking, so that tests can assert which
+//! invariant caught a planted bug.
 
 use std::collections::BTreeMap;
 
@@ -14,18 +14,17 @@ use crate::{
 
 use super::node::{Live, Node};
 
-/// The checker's own memory.
 #[derive(Debug, Default)]
 pub(super) struct Ghost {
     /// Every committed record, by its offset.
     pub(super) committed: BTreeMap<Offset, (Epoch, Bytes)>,
-    /// Up to where any leader has committed, and the batches up to there by their ends.
+    /// The highest offset that any leader has committed.
     pub(super) end: Offset,
     batches: BTreeMap<Offset, Epoch>,
     leaders: BTreeMap<Epoch, (NodeId, u64)>,
     votes: BTreeMap<(ReplicaKey, Epoch), ReplicaKey>,
     pub(super) violation: Option<(&'static str, String)>,
-    /// Commits of a leader that need a look at all disks.
+    /// A commit that is yet to be checked against all disks.
     pub(super) unchecked: Option<(NodeId, Epoch, Offset)>,
 }
 
@@ -40,7 +39,6 @@ impl Ghost {
         }
     }
 
-    /// A replica gives its vote.
     pub(super) fn on_vote(&mut self, voter: ReplicaKey, epoch: Epoch, candidate: ReplicaKey) {
         let given = *self.votes.entry((voter, epoch)).or_insert(candidate);
         self.demand(given == candidate, "VoteOnce", || {
@@ -87,7 +85,6 @@ impl Ghost {
         }
     }
 
-    /// Looks at a replica after an input.
     pub(super) fn on_step(&mut self, node: &mut Node) {
         let (id, incarnation) = (node.key.id, node.incarnations);
         let Some(live) = &mut node.live else {
@@ -126,7 +123,8 @@ impl Ghost {
         live.seen = Some(probe);
         live.batches = live
             .raft
-            .uncommitted
+            .commits
+            .uncommitted()
             .iter()
             .map(|entry| (entry.next_offset, entry.epoch))
             .collect();
@@ -168,7 +166,8 @@ impl Ghost {
     fn check_leader(&mut self, id: NodeId, live: &Live) {
         let held: BTreeMap<Offset, (Epoch, Bytes)> = live
             .raft
-            .uncommitted
+            .commits
+            .uncommitted()
             .iter()
             .flat_map(|entry| {
                 let records = match &entry.content {
@@ -190,7 +189,7 @@ impl Ghost {
         }
     }
 
-    /// Looks at all disks after a leader has committed: a majority holds the entry durably, and it is of the leader's epoch.
+    /// Checks that a majority has fsynced the committed entry, and that it is from the leader's epoch.
     pub(super) fn check_commit(&mut self, nodes: &[Node]) {
         let Some((leader, epoch, end)) = self.unchecked.take() else {
             return;

@@ -1,5 +1,4 @@
-//! A quorum of replicas on disks that can fail, behind a network that loses, delays, repeats and reorders, under one clock and one
-//! seed.
+//! Simulates a quorum deterministically, with failing disks and a network that drops, delays, duplicates and reorders messages.
 
 mod elections;
 mod ghost;
@@ -25,7 +24,7 @@ use super::{disk::Dice, host::check};
 use ghost::Ghost;
 use node::{Live, Moment, Node, Outcome};
 
-/// What happens to messages.
+/// The network's faults.
 #[derive(Clone, Debug)]
 struct Net {
     /// One in how many messages is lost; 0 for none.
@@ -35,9 +34,9 @@ struct Net {
     delay_us: usize,
     /// One in how many takes very long.
     stray: usize,
-    /// One in how many voters loses its power right after it was asked for its vote, and is back at once.
+    /// One in how many voters loses power right after a Vote request, and restarts immediately.
     strike: usize,
-    /// Directions in which nothing gets through.
+    /// The partitioned links, by direction.
     cut: BTreeSet<(NodeId, NodeId)>,
 }
 
@@ -47,7 +46,6 @@ enum Message {
     Reply(NodeId, NodeId, CallId, Result<PeerReply, LinkLost>),
 }
 
-/// How an incarnation ends.
 #[derive(Clone, Copy, Debug)]
 enum End {
     Kill,
@@ -55,7 +53,6 @@ enum End {
     TotalPower,
 }
 
-/// The whole.
 #[derive(Debug)]
 struct Quorum {
     nodes: Vec<Node>,
@@ -108,7 +105,6 @@ impl Quorum {
         }
     }
 
-    /// Changes the settings of all.
     fn with(mut self, change: impl Fn(&mut RaftConfig)) -> Self {
         for node in &mut self.nodes {
             change(&mut node.config);
@@ -116,7 +112,7 @@ impl Quorum {
         self
     }
 
-    /// Makes a quorum, starts it and lets it found its cluster.
+    /// Starts a quorum and runs it until the cluster is bootstrapped.
     fn founded(seed: u64, voters: usize, observers: usize) -> Self {
         Self::new(seed, voters, observers).found()
     }
@@ -163,7 +159,7 @@ impl Quorum {
             .max_by_key(|id| self.live(*id).raft.epoch())
     }
 
-    /// Appends a record that is like no other.
+    /// Appends a unique record.
     fn append(&mut self, id: usize) -> bool {
         self.appended += 1;
         let record = Bytes::from(format!("record {} {}", self.appended, "x".repeat(40)));
@@ -176,7 +172,7 @@ impl Quorum {
         is_taken
     }
 
-    /// Lets a replica do something, sends what it says, and checks what must hold.
+    /// Runs one step of a replica, sends its messages, and checks the invariants.
     fn act(&mut self, id: usize, act: impl FnOnce(&mut Node, &mut Moment<'_>) -> Outcome) {
         let node = &mut self.nodes[id - 1];
         let mut moment = Moment {
@@ -263,7 +259,7 @@ impl Quorum {
         }
     }
 
-    /// Does what comes next, unless it lies after `until_us`.
+    /// Runs the next event unless it is after `until_us`.
     fn step(&mut self, until_us: u64) -> bool {
         let message = self.messages.first_key_value().map(|((at, _), _)| *at);
         let node = (1..=self.nodes.len())
@@ -299,7 +295,7 @@ impl Quorum {
         self.now_us = self.now_us.max(until_us);
     }
 
-    /// Runs until something holds; false when it does not within the time.
+    /// Runs until the condition holds; returns false on timeout.
     fn run_until(&mut self, millis: u64, holds: impl Fn(&Self) -> bool) -> bool {
         let until_us = self.now_us + millis * 1_000;
         while !holds(self) {
@@ -311,7 +307,6 @@ impl Quorum {
         true
     }
 
-    /// Cuts a replica off, in both directions.
     fn isolate(&mut self, id: usize) {
         for other in 1..=self.nodes.len() {
             if other != id {
@@ -337,7 +332,7 @@ impl Quorum {
             .unwrap_or_default()
     }
 
-    /// Returns whether there is a leader, and everybody has committed all that it holds.
+    /// Returns whether there is a leader and every replica has committed its whole log.
     fn is_settled(&self) -> bool {
         let Some(leader) = self.leader() else {
             return false;

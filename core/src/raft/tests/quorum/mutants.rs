@@ -1,4 +1,4 @@
-//! Every checker is shown to see: bugs that others' logs really had are planted, and the swarm finds them without knowing.
+//! Tests the checkers: the swarm must find planted bugs that other systems really had.
 
 use crate::planted::{Planted, PlantedSet};
 
@@ -25,7 +25,7 @@ fn is_caught_by(bug: Planted, names: &[&str]) {
 
 #[test]
 fn vote_answered_before_it_is_durable_is_caught() {
-    // A founding voter that forgot its vote cannot come back.
+    // A bootstrap voter that lost its vote cannot rejoin.
     is_caught_by(Planted::B23, &["VoteOnce", "ElectionSafety", "Rejoin"]);
 }
 

@@ -20,17 +20,16 @@ use super::super::host::FOLDER;
 
 const OWNER: Owner = Owner(7);
 
-/// What of a replica outlives its incarnations.
+/// The state of a replica that survives restarts.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) key: ReplicaKey,
     pub(super) disk: Disk,
     pub(super) config: RaftConfig,
-    /// What `meta.properties` says.
+    /// The cluster id in `meta.properties`.
     pub(super) cluster_id: Option<String>,
     pub(super) live: Option<Box<Live>>,
     pub(super) incarnations: u64,
-    /// No input reaches it before that.
     pub(super) paused_until: u64,
     /// How much longer than usual a sync of the log takes.
     pub(super) log_sync_us: u64,
@@ -52,18 +51,18 @@ pub(super) struct Live {
     pub(super) events: Vec<RaftEvent>,
     pub(super) fatal: Option<String>,
     pub(super) is_closed: bool,
-    /// What was seen of it after the last input.
+    /// The probe after the last input.
     pub(super) seen: Option<RaftProbe>,
     /// The batches that were not committed then, by their ends.
     pub(super) batches: BTreeMap<Offset, crate::ids::Epoch>,
 }
 
-/// Who waits for a reply.
+/// An inbound request that awaits its response.
 #[derive(Clone, Debug)]
 pub(super) struct Asked {
     pub(super) from: NodeId,
     pub(super) call: CallId,
-    /// Set where a vote is asked that would be a promise.
+    /// Set for a binding vote, but not for a pre-vote.
     pub(super) vote: Option<VoteRequest>,
 }
 
@@ -76,7 +75,6 @@ struct Queued {
     ready_at: u64,
 }
 
-/// What an input led to.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
     pub(super) events: Vec<RaftEvent>,
@@ -84,7 +82,6 @@ pub(super) struct Outcome {
     pub(super) replies: Vec<(Asked, PeerReply)>,
 }
 
-/// The surroundings of a step.
 pub(super) struct Moment<'a> {
     pub(super) now_us: u64,
     pub(super) dice: &'a mut Dice,
@@ -109,7 +106,6 @@ impl Node {
         }
     }
 
-    /// Starts an incarnation.
     pub(super) fn start(&mut self, moment: &mut Moment<'_>) -> Outcome {
         self.incarnations += 1;
         let mut config = self.config.clone();
@@ -142,7 +138,7 @@ impl Node {
         self.call(moment, |raft, cx| raft.start(cx))
     }
 
-    /// Hands an input in and takes what follows.
+    /// Delivers an input and collects its outputs.
     pub(super) fn call(
         &mut self,
         moment: &mut Moment<'_>,
@@ -197,7 +193,7 @@ impl Node {
         Some(next.max(self.paused_until))
     }
 
-    /// Does it.
+    /// Completes the next operation or fires the next timer.
     pub(super) fn act(&mut self, moment: &mut Moment<'_>) -> Outcome {
         let Some(live) = &mut self.live else {
             return Outcome::default();
@@ -298,7 +294,7 @@ impl Live {
         }
     }
 
-    /// Takes what was submitted into the queue. Operations on one file keep their order, whatever id names it.
+    /// Queues the submitted operations. Those on one file keep their order, even across file ids.
     fn submit(&mut self, disk: &Disk, moment: &mut Moment<'_>, log_sync_us: u64) {
         while let Some(submitted) = self.storage.pop() {
             let key = match &submitted.op {
@@ -344,7 +340,7 @@ impl Live {
         paths.any(|path| path.ends_with(".log"))
     }
 
-    /// Finds the operation that ends first among those that nothing on their file comes before.
+    /// Finds the earliest operation that has no predecessor on its file.
     fn first_ready(&self) -> Option<usize> {
         let mut busy: Vec<&str> = Vec::new();
         let mut first: Option<usize> = None;
@@ -376,7 +372,7 @@ fn read_files(disk: &mut Disk, mut reply: PeerReply) -> PeerReply {
                     len: range.len,
                 };
                 let read = disk.run(op, Promise::default()).map(OpResult::into_data);
-                let bytes = read.expect("a range that was promised");
+                let bytes = read.expect("a readable file range");
                 assert_eq!(bytes.len(), range.len as usize, "a range is whole");
                 *part = Part::Bytes(bytes);
             }

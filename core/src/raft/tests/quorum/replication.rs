@@ -1,4 +1,4 @@
-//! Entries on their way to a majority, and off the logs where they were not committed.
+//! Tests replication to a majority, and truncation of uncommitted entries.
 
 use bytes::Bytes;
 
@@ -125,7 +125,7 @@ fn damaged_answer_is_dropped_and_fetched_again() {
             }
         }
     }
-    assert!(damaged >= 30, "only {damaged} answers were damaged");
+    assert!(damaged >= 30, "only {damaged} responses were corrupted");
     assert!(
         quorum.run_until(5_000, Quorum::is_settled),
         "{:?}",
@@ -134,7 +134,7 @@ fn damaged_answer_is_dropped_and_fetched_again() {
     quorum.check();
 }
 
-/// Flips a bit in the records of an answer.
+/// Flips a bit in the records of a response.
 fn damage(message: &mut Message) -> bool {
     let Message::Reply(_, _, _, Ok(reply)) = message else {
         return false;

@@ -4,7 +4,7 @@ use crate::raft::RaftConfig;
 
 use super::{End, Quorum};
 
-/// A snapshot after a few records, small segments, nothing old kept.
+/// Frequent snapshots, small segments and no retention.
 fn eager(config: &mut RaftConfig) {
     config.segment_bytes = 500;
     config.max_record_bytes_between_snapshots = 700;
@@ -135,8 +135,7 @@ fn snapshot_takes_the_place_of_a_conflicting_log() {
     }
 }
 
-/// A restart leaves entries before the last snapshot in the log, whose epochs the log no longer knows. What a follower holds
-/// there is another log's.
+/// After a restart the log holds entries below the last snapshot, with unknown epochs. A follower's log diverges in that range.
 #[test]
 fn leader_that_restarted_takes_no_foreign_tail_for_its_own() {
     for seed in 0..10 {

@@ -1,4 +1,4 @@
-//! Many seeds, each with its own faults: first nothing wrong may happen, then, once the faults are over, the right things must.
+//! Runs many seeds with random faults, checking safety throughout and liveness once the faults stop.
 
 use crate::planted::PlantedSet;
 
@@ -36,7 +36,7 @@ fn drawn(seed: u64, planted: PlantedSet) -> Quorum {
     quorum
 }
 
-/// Lets one thing happen.
+/// Performs one random action or fault.
 fn happen(quorum: &mut Quorum) {
     let nodes = quorum.nodes.len();
     let id = quorum.dice.roll(nodes) + 1;
@@ -64,7 +64,7 @@ fn happen(quorum: &mut Quorum) {
             let until = quorum.now_us + 100_000 + quorum.dice.roll(4_000_000) as u64;
             quorum.at(target).paused_until = until;
         }
-        // A moment's crash: back at once, its messages still under way.
+        // A crash with an immediate restart, while its messages are still in flight.
         _ if quorum.is_up(target) => {
             quorum.end(target, End::Power);
             quorum.start(target);
@@ -95,7 +95,7 @@ pub(super) fn run(seed: u64, planted: PlantedSet) -> (Quorum, Result<(), (&'stat
     (quorum, verdict)
 }
 
-/// Ends the faults and waits for everything to be right.
+/// Stops the faults and waits for the quorum to converge.
 fn judge(quorum: &mut Quorum) -> Result<(), (&'static str, String)> {
     quorum.heal();
     quorum.net.lose = 0;
