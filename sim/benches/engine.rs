@@ -1,4 +1,4 @@
-//! How many events the engine runs in a second of the wall clock, with a thousand of them pending.
+//! Measures the engine's events per wall-clock second, with a thousand events pending.
 
 use std::hint::black_box;
 

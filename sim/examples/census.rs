@@ -1,5 +1,4 @@
-//! Runs the swarm over a range of seeds and says for each what became of it: `census FROM COUNT`, or `census SEED` for one
-//! seed with its whole trace.
+//! Prints the result of each swarm seed in a range: `census FROM COUNT`, or `census SEED` for one seed with its full trace.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Faults aimed at whoever has a role when their moment comes.
+//! Targets a fault at the node that has a given role when the fault fires.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,24 +7,24 @@ use crate::{network::Ends, plan::Fault};
 /// A role that a node has at some moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Aim {
-    /// It leads the controller quorum.
+    /// The active controller.
     Controller,
-    /// It leads a partition.
+    /// The leader of a partition.
     Leader {
-        /// The partition, by its place in the scenario; counted over again past the last one.
+        /// The partition's index in the scenario, modulo the partition count.
         place: usize,
     },
-    /// It follows the leader of a partition.
+    /// A follower of a partition.
     Follower {
         /// The partition, as above.
         place: usize,
-        /// Which of the followers, in the order of the nodes.
+        /// The follower's index, in node order.
         nth: usize,
     },
 }
 
 impl Fault {
-    /// Makes the same fault happen to another node, named with how many there are.
+    /// Retargets the fault at node `to` in a cluster of `nodes` nodes.
     #[must_use]
     pub fn moved_to(mut self, (to, nodes): (usize, usize)) -> Self {
         match &mut self {

@@ -20,7 +20,6 @@ pub(crate) trait Application: Client {
     }
 }
 
-/// An offset for each of some partitions.
 pub(crate) type Offsets = BTreeMap<Place, i64>;
 
 /// The offset that OffsetFetch returns where none is committed.
@@ -46,9 +45,7 @@ pub(crate) enum Observation {
     },
     /// An observation by a member of the group with this index.
     Group(usize, GroupObservation),
-    /// An observation by a transactional client.
     Transaction(crate::transaction::TransactionObservation),
-    /// An observation by a member of the share group.
     Share(crate::share::ShareObservation),
 }
 

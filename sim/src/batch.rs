@@ -1,4 +1,4 @@
-//! Record batches (magic 2) as checkers and workloads see them: written and read on their own, never by the code under test.
+//! Encodes and decodes record batches (magic 2) for checkers and workloads, independently of the code under test.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header of a batch that is whole in `bytes`; `None` where there is none.
+    /// Reads a batch header; `None` unless `bytes` holds a complete batch.
     #[must_use]
     pub fn read(bytes: &[u8]) -> Option<Self> {
         let base = i64::from_be_bytes(field(bytes, 0)?);
@@ -58,7 +58,7 @@ impl BatchHeader {
         })
     }
 
-    /// Whether the batch's checksum fits its bytes.
+    /// Whether the batch's CRC is valid.
     #[must_use]
     pub fn is_intact(bytes: &[u8]) -> bool {
         let (Some(header), Some(crc)) = (Self::read(bytes), field(bytes, 17)) else {
@@ -67,7 +67,7 @@ impl BatchHeader {
         crc32c::crc32c(&bytes[21..header.size]) == u32::from_be_bytes(crc)
     }
 
-    /// Whether the batch belongs to the log itself and not to a user.
+    /// Whether this is a control batch.
     #[must_use]
     pub const fn is_control(&self) -> bool {
         self.attributes & 0x20 != 0
@@ -79,7 +79,7 @@ impl BatchHeader {
 pub struct SeenRecord {
     /// Its offset.
     pub offset: i64,
-    /// Its value, `None` if the bytes are nothing that a workload ever wrote.
+    /// Its value; `None` if no workload could have written these bytes.
     pub value: Option<ValueId>,
     /// Its timestamp, milliseconds.
     pub timestamp: i64,
@@ -170,9 +170,9 @@ pub(crate) fn marker(batch: &[u8]) -> (bool, i32) {
     )
 }
 
-/// Reads all whole batches at the start of `bytes`, as a consumer reads a fetch answer.
+/// Decodes the complete batches at the start of `bytes`, as a consumer decodes a Fetch response.
 ///
-/// A batch whose checksum or structure is wrong gives one record without a value at its base offset: invented data.
+/// A corrupt batch yields one record without a value at its base offset, which counts as fabricated data.
 #[must_use]
 pub fn decode(mut bytes: &[u8]) -> Vec<SeenRecord> {
     let mut seen = Vec::new();
@@ -230,7 +230,7 @@ fn decode_records(batch: &[u8], header: BatchHeader) -> Option<Vec<SeenRecord>> 
     Some(records)
 }
 
-/// The bytes of a value: its number, then padding that only this number has.
+/// Encodes a value as its id, followed by padding unique to that id.
 fn value_bytes(value: ValueId, padding: usize) -> Vec<u8> {
     let mut bytes = value.0.to_be_bytes().to_vec();
     bytes.extend((0..padding).map(|at| pad(value, at)));

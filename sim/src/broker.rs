@@ -1,4 +1,4 @@
-//! Today's broker behind the byte-level trait.
+//! Adapts this source tree's broker to the simulator's `Node` trait.
 
 use std::fmt;
 

@@ -1,19 +1,19 @@
-//! The fault budget: how far a run may go before the promises of the system end.
+//! The fault budget: the faults under which the system's guarantees still hold.
 
 use serde::{Deserialize, Serialize};
 
 use crate::plan::{Fault, PlannedDiskFault};
 
-/// What the system promises about itself, and whether the run may go beyond it.
+/// The replication settings that bound a run's faults, and whether the run may exceed them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
-    /// Copies of each partition.
+    /// Replicas per partition.
     pub replication_factor: usize,
     /// `min.insync.replicas`.
     pub min_isr: usize,
-    /// Whether all partitions count copies only when flushed.
+    /// Whether all partitions fsync before they acknowledge.
     pub durable: bool,
-    /// Faults past the promises are injected too; then only agreement, honesty and no invented data are demanded.
+    /// Also injects faults beyond the budget. Checkers then require only agreement, honest reporting and no fabricated data.
     pub beyond: bool,
 }
 
@@ -29,7 +29,7 @@ impl Budget {
         }
     }
 
-    /// Whether a fault may be injected while `lossy` other copies have lost bytes that were promised to be safe.
+    /// Whether a fault may be injected while `lossy` other replicas have lost guaranteed data.
     #[must_use]
     pub fn allows(&self, fault: &Fault, lossy: usize) -> bool {
         if self.beyond {
@@ -37,7 +37,7 @@ impl Budget {
         }
         match fault {
             Fault::Aimed { fault, .. } => self.allows(fault, lossy),
-            // A lost or lying disk is one copy gone for good.
+            // A wiped or lying disk permanently loses one replica.
             Fault::Wipe { .. } => lossy + 1 < self.min_isr,
             // One disk may go back in time, whatever the min ISR: the checkers count the replicas that were in sync.
             Fault::Restore { .. } => lossy == 0,
@@ -59,8 +59,8 @@ impl Budget {
                     && !NEEDED.iter().any(|name| file.matches(name));
                 rebuilt || lossy + 1 < self.min_isr
             }
-            // Under `durable` any number of these is promised to be survived; under `replicated` what they take from
-            // unsynced tails is a loss that the checkers count.
+            // `durable` must survive any number of these. Under `replicated`, the checkers count the unsynced records that they
+            // destroy.
             Fault::Crash { .. }
             | Fault::PowerLoss { .. }
             | Fault::PowerLossAll { .. }
@@ -92,13 +92,13 @@ impl Budget {
     }
 }
 
-/// Files that every start can make again.
+/// Files that a broker can rebuild at startup.
 const REBUILT: &[&str] = &[
     "t-0/00000000000000000000.index",
     "t-0/00000000000000000000.timeindex",
     "t-0/00000000000000000000.snapshot",
 ];
-/// Files that carry what nothing else does.
+/// Files that cannot be rebuilt.
 const NEEDED: &[&str] = &[
     "t-0/00000000000000000000.log",
     "t-0/partition.metadata",

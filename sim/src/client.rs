@@ -1,4 +1,4 @@
-//! A client as the cluster sees it: frames and time, like a broker, and notes for the history.
+//! The interface of a simulated client: a state machine over frames and time that records history entries.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use seedlog_core::{
 
 use crate::history::Note;
 
-/// A connection as one client numbers it.
+/// A connection id, unique within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClientLink(pub u32);
 
@@ -19,7 +19,7 @@ impl ClientLink {
     pub(crate) const SASL: u32 = 1 << 31;
 }
 
-/// Something that happens to a client.
+/// An input to a client.
 #[derive(Clone, Debug)]
 pub enum ClientInput {
     /// The client starts.
@@ -32,13 +32,13 @@ pub enum ClientInput {
     Closed(ClientLink),
     /// The deadline has passed.
     Timeout,
-    /// Write nothing for so many milliseconds.
+    /// Pause producing for this many milliseconds.
     Rest(u64),
-    /// Begin nothing new; bring to an end what is begun.
+    /// Finish pending work and start no more.
     WindDown,
 }
 
-/// Something a client wants.
+/// An action that a client requests.
 #[derive(Debug)]
 pub enum ClientOutput {
     /// Open a connection to a node.
@@ -47,9 +47,9 @@ pub enum ClientOutput {
     Send(ClientLink, Bytes),
     /// Close a connection.
     Close(ClientLink),
-    /// Write something into the history.
+    /// Record a history entry.
     Note(Note),
-    /// Write something into the history, about the topic of this id: others may have its name, or have had it.
+    /// Record a history entry for this topic id, since topic names can be reused.
     NoteOn(Uuid, Note),
 }
 
@@ -59,10 +59,10 @@ pub trait Client: fmt::Debug {
     fn handle(&mut self, now: Now, input: ClientInput);
     /// Takes the next output, in order.
     fn poll_output(&mut self) -> Option<ClientOutput>;
-    /// Says when [`ClientInput::Timeout`] is next due.
+    /// Returns when [`ClientInput::Timeout`] is next due.
     fn deadline(&self) -> Option<Instant>;
-    /// Whether nothing is under way any more.
+    /// Whether the client has no pending work.
     fn is_idle(&self) -> bool;
-    /// Says what is still under way, for a report.
+    /// Describes the pending work, for a report.
     fn status(&self) -> String;
 }

@@ -1,4 +1,4 @@
-//! The clocks of one node: they may be off, drift, jump, flip and stand still, each node on its own.
+//! Simulates one node's clocks, with skew, drift, jumps, strobing and stalls.
 
 use seedlog_core::time::{Instant, Now, Timestamp};
 
@@ -7,9 +7,9 @@ use crate::time::SimTime;
 /// A monotonic clock and a wall clock, as one node's driver reads them.
 #[derive(Clone, Debug)]
 pub struct Clock {
-    /// Where the present stretch of even running began, in simulated time …
+    /// The simulated time at which the current rate took effect.
     anchor: SimTime,
-    /// … and on the node's monotonic clock.
+    /// The node's monotonic time at `anchor`.
     local: u64,
     /// Parts per million by which the node's clocks run fast (or slow, if negative); above -1,000,000.
     drift_ppm: i64,
@@ -30,7 +30,7 @@ struct Strobe {
 pub const WALL_START_MS: i64 = 1_767_225_600_000;
 
 impl Clock {
-    /// Makes a clock that runs evenly and is `skew_ms` off.
+    /// Creates a clock without drift that is `skew_ms` off.
     #[must_use]
     pub const fn new(skew_ms: i64) -> Self {
         Self {
@@ -73,7 +73,7 @@ impl Clock {
         self.wall_base = self.wall_base.saturating_add(by_ms);
     }
 
-    /// Makes both clocks run fast or slow from now on; 0 lets them run evenly again.
+    /// Sets the drift of both clocks from now on; 0 ends it.
     pub fn drift(&mut self, at: SimTime, ppm: i64) {
         self.settle(at);
         self.drift_ppm = ppm.clamp(-MAX_DRIFT_PPM, MAX_DRIFT_PPM);
@@ -94,7 +94,7 @@ impl Clock {
         self.stalled_until = Some(until);
     }
 
-    /// Ends every fault but a constant skew: the clock runs evenly from here on.
+    /// Ends every clock fault except constant skew.
     pub fn heal(&mut self, at: SimTime) {
         self.settle(at);
         self.drift_ppm = 0;
@@ -102,7 +102,7 @@ impl Clock {
         self.stalled_until = None;
     }
 
-    /// A new process: the monotonic clock starts anywhere.
+    /// Gives the monotonic clock a new origin, for a new process.
     pub fn restart(&mut self, at: SimTime, origin_nanos: u64) {
         self.settle(at);
         let elapsed_ms = i64::try_from(self.local / 1_000_000).unwrap_or(i64::MAX);

@@ -1,6 +1,6 @@
 //! A fast, stable digest: the whole run is folded into one number.
 
-/// Folds words and bytes, in order, into 64 bits. Not cryptographic; equal inputs are what it is for.
+/// An order-sensitive 64-bit hash for comparing runs. It is not cryptographic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Digest {
     state: u64,

@@ -28,7 +28,7 @@ pub trait Driver {
     fn sleep(&self, duration: Duration) -> impl Future<Output = ()>;
 }
 
-/// A cluster that runs beside async code, in step with its clock.
+/// A cluster that advances in step with an async runtime's clock.
 #[derive(Debug)]
 pub struct Kit<D> {
     driver: D,
@@ -38,7 +38,7 @@ pub struct Kit<D> {
 }
 
 impl<D: Driver> Kit<D> {
-    /// Ties a cluster to a driver's clock; its present is the driver's.
+    /// Binds a cluster to a driver's clock, aligning their current times.
     pub fn new(driver: D, cluster: Cluster) -> Self {
         let passed = driver.elapsed().as_nanos();
         let origin = SimTime::from_nanos(cluster.now().as_nanos().saturating_sub(passed));
@@ -49,7 +49,7 @@ impl<D: Driver> Kit<D> {
         }
     }
 
-    /// Looks at the cluster, or does something to it, now.
+    /// Runs `work` on the cluster at the current time.
     pub fn with<T>(&self, work: impl FnOnce(&mut Cluster) -> T) -> T {
         work(&mut self.cluster.borrow_mut())
     }

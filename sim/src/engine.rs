@@ -35,7 +35,7 @@ impl<E> Default for Engine<E> {
 }
 
 impl<E> Engine<E> {
-    /// Keeps the digest after each event, so that two runs can be compared event by event.
+    /// Records the digest after each event, so that two runs can be compared event by event.
     pub fn keep_journal(&mut self) {
         self.journal = Some(Vec::new());
     }
@@ -99,7 +99,7 @@ impl<E> Engine<E> {
         self.digest.bytes(bytes);
     }
 
-    /// Returns the present.
+    /// Returns the current simulated time.
     #[must_use]
     pub const fn now(&self) -> SimTime {
         self.now
@@ -132,7 +132,7 @@ impl<E> Engine<E> {
         self.digest.value()
     }
 
-    /// Takes the digests before each event, if they were kept.
+    /// Takes the digests before each event, if they were recorded.
     pub fn take_journal(&mut self) -> Option<Vec<u64>> {
         let mut journal = self.journal.take()?;
         journal.push(self.digest.value());

@@ -13,7 +13,7 @@ thread_local! {
 
 static HOOK: Once = Once::new();
 
-/// Runs `work`; a panic in it becomes its message and place.
+/// Runs `work`, and turns a panic into its message and location.
 pub(crate) fn guard<T>(work: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let usual = panic::take_hook();
@@ -46,7 +46,7 @@ mod tests {
         assert!(message.contains("high watermark past the log end"));
         assert!(
             message.contains("guard.rs"),
-            "the place is named: {message}"
+            "the location is included: {message}"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! The history: what clients asked, what they were answered, and when, in the words of checkers.
+//! The client history: the requests and responses that checkers verify.
 
 use std::fmt;
 
@@ -14,18 +14,18 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WriteId(pub u64);
 
-/// A partition, by its place in the scenario.
+/// A partition's index in the scenario.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Place(pub usize);
 
-/// How much a producer wants to be sure of.
+/// The producer's `acks` setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Acks {
-    /// No answer.
+    /// `acks=0`: no response.
     None,
-    /// The leader has it.
+    /// `acks=1`: the leader has the batch.
     Leader,
-    /// All in-sync replicas have it.
+    /// `acks=all`: the whole ISR has the batch.
     All,
 }
 
@@ -44,9 +44,9 @@ impl Acks {
 /// Values of one batch: consecutive numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Values {
-    /// The first.
+    /// The first value.
     pub first: ValueId,
-    /// How many.
+    /// The number of values.
     pub count: u32,
 }
 
@@ -62,13 +62,13 @@ impl Values {
 pub enum Outcome {
     /// Acknowledged.
     Ok(Acked),
-    /// Refused by an error code that rules out that it was stored: this transmission stored nothing.
+    /// Rejected with an error code that guarantees that this attempt appended nothing.
     Failed(i16),
-    /// Timed out, connection lost, or an error code that rules nothing out.
+    /// Indeterminate: a timeout, a disconnect, or an error after which the batch may be stored.
     Unknown(i16),
 }
 
-/// What an acknowledgement says.
+/// The fields of a successful Produce response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acked {
     /// Offset of the first record.
@@ -79,142 +79,141 @@ pub struct Acked {
     pub log_start: i64,
 }
 
-/// One line of the history.
+/// A history entry.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Note {
     /// A produce began.
     Invoked {
-        /// Which.
+        /// The write's id.
         write: WriteId,
-        /// Where to.
+        /// The target partition.
         place: Place,
-        /// How sure.
+        /// The `acks` setting.
         acks: Acks,
-        /// What.
+        /// The record values.
         values: Values,
         /// Timestamp of all records, milliseconds.
         timestamp: i64,
     },
-    /// The produce left for a broker, again perhaps.
+    /// The Produce request was sent or retried.
     Transmitted {
-        /// Which.
+        /// The write's id.
         write: WriteId,
     },
-    /// One transmission was answered or given up.
+    /// One attempt got a response or was abandoned.
     Answered {
-        /// Which.
+        /// The write's id.
         write: WriteId,
-        /// How.
+        /// The attempt's result.
         outcome: Outcome,
     },
     /// The producer is done with it; no further transmission follows.
     Settled {
-        /// Which.
+        /// The write's id.
         write: WriteId,
         /// Whether it ended with an acknowledgement.
         acknowledged: bool,
     },
-    /// The broker took longer than its limit for an answer.
+    /// A request timed out.
     Overdue {
-        /// In words.
+        /// A description of the request.
         what: String,
-        /// The node that was asked.
+        /// The destination node.
         node: usize,
         /// When the connection was made, on the clients' clock.
         connected: u64,
-        /// When it was asked, on the clients' clock.
+        /// When the request was sent, on the clients' clock.
         asked: u64,
     },
-    /// A reader was answered.
+    /// A reader received a Fetch response.
     Polled {
-        /// Where.
+        /// The partition read.
         place: Place,
-        /// The offset it asked for.
+        /// The fetch offset.
         from: i64,
-        /// What it got, from that offset on.
+        /// The records from that offset on.
         records: Vec<SeenRecord>,
-        /// The high watermark it was told.
+        /// The high watermark in the response.
         high_watermark: i64,
-        /// The log start it was told, or -1.
+        /// The log start offset in the response, or -1.
         log_start: i64,
-        /// When it asked, on the clients' clock.
+        /// When the request was sent, on the clients' clock.
         asked: u64,
     },
-    /// A reader was told that its position is out of range, and begins anew at the log start.
+    /// A reader got OFFSET_OUT_OF_RANGE and resets to the log start offset.
     Reset {
-        /// Where.
+        /// The partition read.
         place: Place,
         /// Its position.
         at: i64,
     },
-    /// A reader was told the end or start of a log.
+    /// A reader received a ListOffsets response.
     Bounds {
-        /// Where.
+        /// The partition queried.
         place: Place,
-        /// First offset, if asked for.
+        /// The log start offset, if requested.
         start: Option<i64>,
-        /// High watermark, if asked for.
+        /// The high watermark, if requested.
         end: Option<i64>,
-        /// When it asked, on the clients' clock.
+        /// When the request was sent, on the clients' clock.
         asked: u64,
     },
     /// A reader of the drain has read everything up to the high watermark.
     Drained {
-        /// Where.
+        /// The partition read.
         place: Place,
         /// First offset of the log.
         start: i64,
         /// The high watermark it stopped at.
         end: i64,
     },
-    /// A partition does not answer readers; the error code they get.
+    /// Reads of a partition fail with an error.
     Unreadable {
-        /// Where.
+        /// The failing partition.
         place: Place,
         /// The error code.
         code: i16,
     },
-    /// An operator's order left for a broker, again perhaps.
+    /// An admin request was sent or retried.
     Ordered {
         /// The partition that it concerns.
         place: Place,
-        /// What.
+        /// The admin operation.
         order: Order,
     },
-    /// An operator asks for a topic to be deleted.
+    /// An admin client requested a topic's deletion.
     DeletionAsked {
         /// The topic.
         topic_id: Uuid,
     },
-    /// What an operator asked for is done.
+    /// An admin operation succeeded.
     Obeyed {
         /// The partition that it concerns.
         place: Place,
-        /// What.
+        /// The admin operation.
         order: Order,
     },
-    /// The controller has decided against it: nothing came of what was sent last.
+    /// The controller rejected the last admin request, which had no effect.
     Declined {
         /// The partition that it concerns.
         place: Place,
-        /// What.
+        /// The admin operation.
         order: Order,
         /// The error code.
         code: i16,
     },
-    /// A topic that was deleted is created anew.
+    /// A deleted topic was recreated.
     Recreated,
     /// The topics exist.
     TopicsReady,
-    /// Answer that no protocol allows.
+    /// A response violated the protocol.
     Garbled {
-        /// What is wrong with it.
+        /// A description of the violation.
         what: String,
     },
 }
 
 impl Note {
-    /// Returns the place that the line is about, if it names one.
     pub(crate) const fn place_mut(&mut self) -> Option<&mut Place> {
         match self {
             Self::Invoked { place, .. }

@@ -11,7 +11,7 @@ pub enum Kind {
     CrashThenPowerLoss,
     /// Pause of a process.
     Pause,
-    /// Orderly stop and start.
+    /// Clean shutdown and restart.
     CleanStop,
     /// Several kills in a row.
     RestartStorm,
@@ -25,7 +25,7 @@ pub enum Kind {
     DiskStall,
     /// Full disk.
     DiskFull,
-    /// Damaged files that every start can make again.
+    /// Corruption of files that a broker can rebuild at startup.
     IndexDamage,
     /// Clock jumps, drift, strobe, stall.
     Clock,
@@ -34,7 +34,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Whether it takes effect at any moment: it waits for no operation of the broker.
+    /// Whether it takes effect without waiting for a broker operation.
     pub(crate) const fn is_sure(self) -> bool {
         matches!(
             self,
@@ -67,7 +67,7 @@ impl Kind {
     ];
 }
 
-/// All kinds of faults within the budget and what follows from them, by the names under which they are counted.
+/// The counter names of all faults within the budget, and of their consequences.
 pub const KINDS: &[&str] = &[
     "crash",
     "crash-at-op",
@@ -100,7 +100,7 @@ pub const KINDS: &[&str] = &[
     "rare-operation",
 ];
 
-/// The kinds that only a cluster of several brokers knows, beside [`KINDS`].
+/// The kinds that a multi-broker cluster has in addition to [`KINDS`].
 pub const CLUSTER_KINDS: &[&str] = &[
     "cut",
     "control-cut",

@@ -1,10 +1,10 @@
-//! What a disk says of how far a log was synced: read as the broker's next start will read it, by code of its own.
+//! Reads a log's checkpointed flushed offset as the broker's next startup will, with independent code.
 
 use seedlog_core::ids::TopicPartition;
 
 use crate::disk::Disk;
 
-/// Returns up to where the disk itself says that a log was synced: damage below is no torn tail.
+/// Returns a log's checkpointed flushed offset. Corruption below it cannot be a torn tail.
 #[must_use]
 pub fn synced(disk: &Disk, partition: &TopicPartition) -> i64 {
     from_marks(disk, partition)
@@ -17,7 +17,7 @@ fn from_marks(disk: &Disk, partition: &TopicPartition) -> Option<i64> {
     of_topic(disk, topic_of(disk, partition)?, partition.partition)
 }
 
-/// Returns the id of the topic that a partition's directory names.
+/// Returns the topic id stored in a partition's directory.
 #[must_use]
 pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a str> {
     let metadata = disk.read_file(&format!("{partition}/partition.metadata"))?;
@@ -26,7 +26,7 @@ pub fn topic_of<'a>(disk: &'a Disk, partition: &TopicPartition) -> Option<&'a st
     lines.find_map(|line| line.strip_prefix("topic_id: "))
 }
 
-/// Returns what the line of `synced-marks` says that names a partition by its topic's id.
+/// Returns a partition's flushed offset in `synced-marks`, by topic id.
 #[must_use]
 pub fn of_topic(disk: &Disk, topic_id: &str, partition: i32) -> Option<i64> {
     let own = |line: &[u8]| {
@@ -45,7 +45,7 @@ pub fn of_topic(disk: &Disk, topic_id: &str, partition: i32) -> Option<i64> {
         .min()
 }
 
-/// The line of the recovery-point checkpoint that names the partition.
+/// Returns a partition's offset in the recovery-point checkpoint.
 fn from_checkpoint(disk: &Disk, partition: &TopicPartition) -> Option<i64> {
     let text = std::str::from_utf8(disk.read_file("recovery-point-offset-checkpoint")?).ok()?;
     let prefix = format!("{} {} ", partition.topic, partition.partition);
@@ -91,7 +91,7 @@ mod tests {
         disk.apply(&FileOp::Write { file, at: 0, data }).unwrap();
     }
 
-    /// The content of the file when the broker has noted this mark, and one of another partition.
+    /// Encodes a file with this flushed offset and one for another partition.
     fn lines(topic_id: Uuid, mark: i64) -> Vec<u8> {
         let root = FilePath::root(LogDirId(0));
         let mut marks = SyncedMarks::new(Owner(2), &root);

@@ -1,4 +1,4 @@
-//! A broker as the cluster sees it: frames, file operations and time. Two releases can stand behind it side by side.
+//! The interface of a simulated broker: frames, file operations and time. Different releases can implement it in one run.
 
 use std::{fmt, rc::Rc};
 
@@ -16,35 +16,35 @@ pub trait Node {
     fn handle(&mut self, now: Now, input: Input);
     /// Takes the next output, in order.
     fn poll_output(&mut self) -> Option<Output>;
-    /// Says when [`Input::Timeout`] is next due.
+    /// Returns when [`Input::Timeout`] is next due.
     fn deadline(&self) -> Option<Instant>;
-    /// Shows white-box checkers what they may see.
+    /// Fills in the state that white-box checkers inspect.
     fn probe(&self, probe: &mut Probe);
     /// Digests the whole state.
     fn state_hash(&self) -> u64;
 }
 
-/// What white-box checkers see of a broker.
+/// The broker state that white-box checkers inspect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Probe {
     /// One past the last committed record of the metadata log.
     pub committed_metadata: Offset,
     /// The replica of the controller quorum.
     pub quorum: QuorumProbe,
-    /// Up to where it counts the copy of each voter of the quorum that it leads; nothing where it does not lead.
+    /// Each voter's replicated offset; empty unless this node leads the quorum.
     pub voter_ends: Vec<(NodeId, Offset)>,
     /// All partitions whose log is open or offline.
     pub partitions: Vec<PartitionProbe>,
-    /// Who is in sync, of all partitions, also of those whose log is not open.
+    /// The ISR of every partition, including those whose log is not open.
     pub assigned: Vec<AssignmentProbe>,
 }
 
-/// What a broker has heard of who is in sync.
+/// A partition's ISR in a broker's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignmentProbe {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its topic's id, or zeros where that is not told.
+    /// The topic id, or zero if it is not reported.
     pub topic_id: Uuid,
     /// The partition epoch.
     pub partition_epoch: i32,
@@ -54,7 +54,7 @@ pub struct AssignmentProbe {
     pub isr: Vec<NodeId>,
 }
 
-/// What white-box checkers see of one replica of the controller quorum.
+/// The state of one replica of the controller quorum.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuorumProbe {
     /// The epoch.
@@ -63,9 +63,9 @@ pub struct QuorumProbe {
     pub leader: Option<NodeId>,
     /// The epoch of the durable vote.
     pub voted_epoch: Epoch,
-    /// Whom the durable vote is for.
+    /// The candidate of the durable vote.
     pub voted: Option<NodeId>,
-    /// One past what the latest durable snapshot of the metadata holds.
+    /// The end offset of the latest durable metadata snapshot.
     pub snapshot: Option<Offset>,
     /// First offset of the metadata log.
     pub log_start: Offset,
@@ -75,18 +75,18 @@ pub struct QuorumProbe {
     pub flushed: Offset,
 }
 
-/// What white-box checkers see of one partition on one broker.
+/// The state of one partition replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionProbe {
     /// The partition.
     pub partition: TopicPartition,
-    /// Its topic's id, or zeros where that is not told.
+    /// The topic id, or zero if it is not reported.
     pub topic_id: Uuid,
-    /// Its place in the scenario, if it has one.
+    /// Its index in the scenario, if it has one.
     pub place: Option<Place>,
-    /// First offset.
+    /// The log start offset.
     pub start: Offset,
-    /// One past the last offset.
+    /// The log end offset.
     pub end: Offset,
     /// One past the last offset that is written to the page cache.
     pub written: Offset,
@@ -96,7 +96,7 @@ pub struct PartitionProbe {
     pub high_watermark: Offset,
     /// The leader epoch, as this broker knows it; -1 if it knows none.
     pub leader_epoch: Epoch,
-    /// Whether this broker believes to lead in that epoch.
+    /// Whether this broker considers itself the leader of that epoch.
     pub leads: bool,
     /// The leader of that epoch, as this broker knows it.
     pub leader: Option<NodeId>,
@@ -104,28 +104,28 @@ pub struct PartitionProbe {
     pub partition_epoch: i32,
     /// The committed in-sync replicas, as this broker knows them.
     pub isr: Vec<NodeId>,
-    /// Whom the leader waits for: the in-sync replicas and those that a change in flight would add; empty where it does not lead.
+    /// The ISR plus the replicas that a pending change would add; empty on a follower.
     pub maximal_isr: Vec<NodeId>,
     /// Whether a leader's change of the in-sync replicas is in flight.
     pub is_isr_changing: bool,
-    /// Up to where a leader counts the copy of each follower that has fetched in its epoch; nothing where it does not lead.
+    /// The replicated offset of each follower that has fetched in this epoch; empty on a follower.
     pub follower_ends: Vec<(NodeId, Offset)>,
     /// Start offset of each leader epoch that has records, and of the present one.
     pub epochs: Vec<(Epoch, Offset)>,
     /// Whether the partition cannot be served.
     pub offline: bool,
-    /// Whether a copy counts when it is flushed (rule `durable`) and not when it is written.
+    /// Whether the flush policy is `durable`: records count as replicated only after an fsync.
     pub durable: bool,
 }
 
-/// What one node is, whatever its incarnation.
+/// A node's identity and config, which outlive restarts.
 #[derive(Clone, Debug)]
 pub struct Seat {
     /// Its id.
     pub id: NodeId,
-    /// What its broker is told at each start.
+    /// The config for each start.
     pub config: BrokerConfig,
-    /// It starts when a plan says so, and not with the others.
+    /// Whether the fault plan starts it, later than the other nodes.
     pub is_late: bool,
 }
 
@@ -139,7 +139,7 @@ pub struct Release {
 type StartNode = dyn Fn(&Seat, Identity, Now) -> Box<dyn Node>;
 
 impl Release {
-    /// Names a release and says how its brokers start.
+    /// Creates a release from a name and a broker constructor.
     pub fn new(
         name: &'static str,
         start: impl Fn(&Seat, Identity, Now) -> Box<dyn Node> + 'static,

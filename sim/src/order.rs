@@ -1,27 +1,27 @@
-//! What an operator asks of a cluster: one run of Kafka's command-line tools each.
+//! Admin operations, each equivalent to one run of a Kafka command-line tool.
 
 use serde::{Deserialize, Serialize};
 
-/// Something that an operator asks for until it is done, or cannot be.
+/// An admin operation, retried until it succeeds or fails permanently.
 ///
-/// A partition is named by its place in the scenario, counted over again past the last one.
+/// Partitions are given by their index in the scenario, modulo the partition count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Order {
-    /// The preferred replica shall lead a partition; it does once it is in sync.
+    /// A preferred leader election, which succeeds once that replica is in the ISR.
     ElectPreferred {
         /// The partition.
         place: usize,
     },
-    /// Whoever is there shall lead a partition that has no leader, whatever is lost with those who are not.
+    /// An unclean leader election for a leaderless partition.
     ElectUncleanly {
         /// The partition.
         place: usize,
     },
-    /// A setting of a partition's topic changes.
+    /// A config change of a partition's topic.
     Configure {
         /// The partition.
         place: usize,
-        /// The setting, by Kafka's name.
+        /// The Kafka config name.
         name: String,
         /// Its new value.
         value: String,
@@ -29,7 +29,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// Returns the kind, as it is counted.
+    /// Returns the counter name.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {

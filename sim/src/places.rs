@@ -1,7 +1,7 @@
-//! Partitions by place, over all topics that ever bore their names.
+//! Assigns an index (a *place*) to each partition of each topic incarnation.
 //!
-//! Folders, events and old clients go by name. A topic that is deleted and created anew under its name is another topic all the same,
-//! so its partitions get places of their own, and names that no topic can have: what checkers know of the old one says nothing of it.
+//! Directories, events and old clients identify topics by name, but a recreated topic is a different topic. Its partitions get new
+//! indexes and a name that no real topic can have, so that checkers keep the incarnations apart.
 
 use std::collections::BTreeSet;
 
@@ -9,14 +9,14 @@ use seedlog_core::ids::{TopicName, TopicPartition, Uuid};
 
 use crate::{disk::Disk, group::OFFSETS_TOPIC, history::Place, marks, share, transaction};
 
-/// What stands between a topic's name and the number of its later incarnations; no topic's name has it.
+/// Separates a topic name from its incarnation number. It is illegal in topic names.
 const MARK: char = '~';
 
-/// Partitions of a scenario, by place.
+/// The partitions of a scenario, by index.
 #[derive(Clone, Debug, Default)]
 pub struct Places {
     partitions: Vec<Entry>,
-    /// Places of topics that somebody has asked to delete.
+    /// Partitions of topics whose deletion was requested.
     gone: BTreeSet<usize>,
     /// Topics whose records the simulator's own clients neither write nor read.
     pub(crate) foreign: BTreeSet<String>,
@@ -26,7 +26,7 @@ pub struct Places {
 struct Entry {
     /// As checkers name it.
     partition: TopicPartition,
-    /// The topic's id, once somebody has told it.
+    /// The topic id, once it has been observed.
     topic_id: Option<Uuid>,
 }
 
@@ -45,13 +45,13 @@ impl Places {
         }
     }
 
-    /// Returns the partition of a place, as checkers name it.
+    /// Returns the partition at an index, as checkers name it.
     #[must_use]
     pub fn partition(&self, place: Place) -> &TopicPartition {
         &self.partitions[place.0].partition
     }
 
-    /// Returns the place of a partition, as checkers name it, if the scenario has it.
+    /// Returns the index of a partition, as checkers name it, if the scenario has it.
     #[must_use]
     pub fn place(&self, partition: &TopicPartition) -> Option<Place> {
         self.partitions
@@ -63,7 +63,7 @@ impl Places {
             .map(Place)
     }
 
-    /// Returns all places of topics that nobody asked to delete.
+    /// Returns all partitions, except those of topics whose deletion was requested.
     pub fn all(&self) -> impl Iterator<Item = Place> + use<> {
         let gone = self.gone.clone();
         let all = 0..self.partitions.len();
@@ -95,7 +95,7 @@ impl Places {
         self.partitions.is_empty()
     }
 
-    /// Returns the place of the newest topic with the name of this one.
+    /// Returns the same partition in the topic's latest incarnation.
     #[must_use]
     pub fn newest(&self, place: Place) -> Place {
         let named = real(self.partition(place));
@@ -104,25 +104,25 @@ impl Places {
             .unwrap_or(place)
     }
 
-    /// Returns whether somebody has asked for the topic of a place to be deleted: nothing is promised of it any more.
+    /// Returns whether the topic's deletion was requested, which ends its guarantees.
     #[must_use]
     pub fn is_gone(&self, place: Place) -> bool {
         self.gone.contains(&place.0)
     }
 
-    /// Returns whether any topic was ever to be deleted.
+    /// Returns whether any topic's deletion was requested.
     #[must_use]
     pub fn is_any_gone(&self) -> bool {
         !self.gone.is_empty()
     }
 
-    /// Returns the id of a place's topic, once somebody has told it.
+    /// Returns a partition's topic id, once it has been observed.
     #[must_use]
     pub fn topic_id(&self, place: Place) -> Option<Uuid> {
         self.partitions[place.0].topic_id
     }
 
-    /// Returns the place of a topic's partition by the topic's id.
+    /// Looks a partition up by topic id.
     #[must_use]
     pub fn by_id(&self, topic_id: Uuid, partition: i32) -> Option<Place> {
         let is_it = |known: &Entry| {
@@ -131,7 +131,7 @@ impl Places {
         self.partitions.iter().position(is_it).map(Place)
     }
 
-    /// Returns the place of a topic's partition by the id that a folder gives the topic.
+    /// Looks a partition up by the topic id text stored in its directory.
     #[must_use]
     pub fn named_by(&self, topic_id: &str, partition: i32) -> Option<Place> {
         let is_it = |known: &Entry| {
@@ -141,8 +141,8 @@ impl Places {
         self.partitions.iter().position(is_it).map(Place)
     }
 
-    /// Finds the place of a partition that somebody names beside its topic's id. The first id ever told of a name is the
-    /// scenario's own topic; each later one is a new topic, whose place takes after that of the first, which is returned too.
+    /// Returns a partition's index, registering its topic id if that is new. The first id seen for a name is the scenario's topic.
+    /// Each later id is a new incarnation, for which the original's index is returned too.
     pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<(Place, Place)> {
         let first = self.place(named)?;
         if topic_id == Uuid::ZERO {
@@ -169,21 +169,21 @@ impl Places {
         Some((Place(self.partitions.len() - 1), first))
     }
 
-    /// Takes note that somebody asks for a topic to be deleted.
+    /// Records that a topic's deletion was requested.
     pub fn retire(&mut self, topic_id: Uuid) {
         let all = self.partitions.iter().enumerate();
         let own = all.filter(|(_, known)| known.topic_id == Some(topic_id));
         self.gone.extend(own.map(|(at, _)| at));
     }
 
-    /// Returns the folder of a place's partition on every disk.
+    /// Returns a partition's directory name.
     #[must_use]
     pub fn folder(&self, place: Place) -> String {
         folder(self.partition(place))
     }
 
-    /// Returns whether the folder on a disk is that of this place's topic, and not what an earlier or later one of its name left. What
-    /// names no topic is nobody's, unless the synced marks say whose it is.
+    /// Returns whether the directory on a disk belongs to this incarnation of the topic. A directory without a topic id belongs to
+    /// none, unless `synced-marks` identifies it.
     #[must_use]
     pub fn is_own(&self, place: Place, disk: &Disk) -> bool {
         let Entry {
@@ -199,7 +199,7 @@ impl Places {
     }
 }
 
-/// Returns the name that a partition has for everybody but checkers.
+/// Strips the incarnation suffix from a partition's name.
 #[must_use]
 pub fn real(partition: &TopicPartition) -> TopicPartition {
     let name = partition.topic.as_str();
@@ -210,7 +210,7 @@ pub fn real(partition: &TopicPartition) -> TopicPartition {
     }
 }
 
-/// Returns the folder of a partition that checkers name.
+/// Returns the directory name of a partition, as checkers name it.
 #[must_use]
 pub fn folder(partition: &TopicPartition) -> String {
     // Checkers call this after most steps.

@@ -1,4 +1,4 @@
-//! Chance under the seed: named streams, so that a draw added in one part does not shift the draws of another.
+//! Seeded randomness in named streams, so that a new draw in one component does not shift the draws of another.
 
 use std::ops::RangeInclusive;
 
@@ -16,7 +16,7 @@ pub struct Streams {
 }
 
 impl Streams {
-    /// Names the seed from which every stream is derived.
+    /// Sets the seed from which every stream is derived.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self { seed }
@@ -86,14 +86,14 @@ impl Stream {
         usize::try_from(self.below(bound)).unwrap_or_default()
     }
 
-    /// Draws a number of a range, each as likely as any other.
+    /// Draws uniformly from a range.
     pub fn within(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (low, high) = range.into_inner();
         let span = high.saturating_sub(low).saturating_add(1);
         low + self.below(span)
     }
 
-    /// Draws a number of a range, each order of magnitude as likely as any other.
+    /// Draws log-uniformly from a range.
     pub fn magnitude(&mut self, range: RangeInclusive<u64>) -> u64 {
         let (low, high) = range.into_inner();
         let low = low.max(1);
@@ -104,12 +104,12 @@ impl Stream {
         self.within(base.max(low)..=top.min(high))
     }
 
-    /// Says yes `permille` times in a thousand.
+    /// Returns true with probability `permille` / 1000.
     pub fn permille(&mut self, permille: u32) -> bool {
         self.below(1000) < u64::from(permille)
     }
 
-    /// Says yes once in `n` times.
+    /// Returns true with probability 1 / `n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }

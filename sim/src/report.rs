@@ -66,9 +66,9 @@ pub struct Report {
     pub seed: u64,
     /// The fault plan; with it the run can be replayed, or edited, without the seed that drew it.
     pub plan: Plan,
-    /// What the checkers found.
+    /// The checkers' findings.
     pub findings: Findings,
-    /// What happened, in numbers.
+    /// The run's counters.
     pub tally: Tally,
     /// How often each of [`ACTIVITIES`] happened.
     pub activity: BTreeMap<&'static str, u64>,
@@ -82,9 +82,9 @@ pub struct Report {
     pub trace: String,
     /// The faults that were injected, if the run failed.
     pub fault_lane: String,
-    /// The digests after each event, if they were kept.
+    /// The per-event digests, if they were recorded.
     pub journal: Option<Vec<u64>>,
-    /// The event that was to be described.
+    /// The description of the requested event.
     pub described: Option<String>,
 }
 

@@ -31,15 +31,15 @@ pub(crate) enum AcknowledgeType {
     Renew = 4,
 }
 
-/// Offsets of one partition, and what a member says of them.
+/// A range of offsets in one partition, with its acknowledge type.
 pub(crate) type Acknowledgement = (Place, Range<i64>, AcknowledgeType);
 
 /// What a member did or saw. It has one request in flight at a time; `sent` is when that left.
 #[derive(Clone, Debug)]
 pub(crate) enum ShareObservation {
-    /// A request for records of these partitions leaves.
+    /// A ShareFetch for these partitions is sent.
     Fetching(Vec<Place>, SimTime),
-    /// The response to the request that left at that time came.
+    /// The response to the request sent at that time arrived.
     Fetched(Vec<Place>, SimTime),
     /// It acquired records, each with this delivery count.
     Delivered {

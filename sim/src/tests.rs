@@ -213,7 +213,7 @@ fn difference_of_two_runs_is_shown() {
 
     use crate::node::Release;
 
-    // Every second run starts a broker that answers early: not a function of the seed.
+    // Every second run starts a broker that acknowledges early, so the run is not a function of the seed.
     let runs = Rc::new(Cell::new(0));
     let fickle = Release::new("fickle", move |seat, identity, now| {
         runs.set(runs.get() + 1);
@@ -278,7 +278,7 @@ fn async_scenario_drives_the_cluster_on_virtual_time() {
     assert_ne!(run(5), run(6));
 }
 
-/// Prints digests when a parent asks for them; nothing otherwise.
+/// Prints digests only when run as a child process.
 #[test]
 fn child_prints_digests() {
     if std::env::var_os(CHILD).is_some() {

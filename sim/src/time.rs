@@ -1,4 +1,4 @@
-//! Simulated time, and the clocks of nodes that disagree with it.
+//! Global simulated time, from which each node's clocks may deviate.
 
 use std::{
     fmt,

@@ -32,13 +32,12 @@ use crate::{
     node::{Node, PartitionProbe, Probe, Release},
 };
 
-/// What the toy does wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
     None,
-    /// Answers when written, under `durable` too.
+    /// Acknowledges before the fsync, even under `durable`.
     AckBeforeSync,
-    /// Never syncs folders.
+    /// Never fsyncs directories.
     NoFolderSync,
     /// Forgets the last batch at each start.
     CutsAtStart,
@@ -46,7 +45,7 @@ pub(crate) enum Bug {
     Panics,
     /// Gives two batches the same offset once.
     SameOffset,
-    /// Answers no fetch after the first restart.
+    /// Ignores Fetch requests after the first restart.
     Mute,
 }
 
@@ -64,7 +63,7 @@ struct Log {
     open: bool,
 }
 
-/// The place of an answer in the order of its connection.
+/// A response's position in its connection's order.
 type Slot = (ConnectionId, u64);
 
 #[derive(Debug)]
@@ -97,7 +96,6 @@ pub(crate) struct Toy {
     failed: bool,
 }
 
-/// Starts toys with a bug.
 pub(crate) fn release(bug: Bug) -> Release {
     Release::new("toy", move |_, _, _| Box::new(Toy::new(bug)))
 }

@@ -1,4 +1,4 @@
-//! The last things that happened, kept in memory and rendered only when a run failed.
+//! Buffers recent events in memory, and renders them when a run fails.
 
 use std::collections::VecDeque;
 
@@ -14,7 +14,7 @@ use crate::{
     timeline::{Entry, Names, Replicas, describe_change},
 };
 
-/// A ring of the last lines. Whether it is kept changes nothing in a run.
+/// A ring buffer of trace lines. Tracing does not affect the run.
 #[derive(Debug)]
 pub struct Trace {
     lines: VecDeque<Line>,
@@ -63,7 +63,7 @@ pub(crate) struct Injected {
     pub(crate) is_skipped: bool,
 }
 
-/// Something worth a line.
+/// The content of a trace line.
 #[derive(Clone, Debug)]
 pub enum What {
     /// A new phase.
@@ -74,14 +74,14 @@ pub enum What {
     Node(usize, String),
     /// A fault was injected.
     Fault(String),
-    /// A client's line of the history.
+    /// A client's history entry.
     Note(usize, Box<Note>),
-    /// A client's read: place, first offset asked for, how many records, high watermark.
+    /// A read: client, partition index, fetch offset, record count and high watermark.
     Read(usize, usize, i64, usize, i64),
 }
 
 impl Trace {
-    /// Makes a ring of so many lines; none if 0.
+    /// Creates a buffer of `capacity` lines; 0 disables tracing.
     #[must_use]
     pub const fn new(capacity: usize) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl Trace {
         }
     }
 
-    /// Keeps a line, if lines are kept at all.
+    /// Appends a line if tracing is enabled.
     pub fn push(&mut self, at: SimTime, step: u64, what: impl FnOnce() -> What) {
         self.push_entry(at, step, || Item::What(what()));
     }

@@ -1,10 +1,10 @@
-//! The moments of faults: a time, a storage operation, or an event of a node at which faults do most harm.
+//! Fault triggers: a time, a storage operation, or a broker event at which faults do most harm.
 
 use serde::{Deserialize, Serialize};
 
 use crate::glob::Glob;
 
-/// The moment of a fault.
+/// The condition on which a fault fires.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
     /// At a point in simulated time, in milliseconds since the start of the safety phase.
@@ -17,7 +17,7 @@ pub enum Trigger {
         kind: OpKind,
         /// The files.
         file: Glob,
-        /// Which one.
+        /// The occurrence, counted from 1.
         nth: u64,
         /// Before, within or after its effect.
         moment: Moment,
@@ -28,9 +28,9 @@ pub enum Trigger {
     Event {
         /// The node.
         node: usize,
-        /// What happens there.
+        /// The event to wait for.
         event: Decisive,
-        /// Which one.
+        /// The occurrence, counted from 1.
         nth: u64,
         /// How long after it, milliseconds. Faults that wait for the same event strike one after the other.
         #[serde(default)]
@@ -45,7 +45,7 @@ pub enum Trigger {
 pub enum Moment {
     /// The operation never reaches the disk.
     Before,
-    /// So many of a thousand bytes of a write reach the disk; any other operation takes no effect.
+    /// This many thousandths of a write reach the disk; any other operation has no effect.
     Within(u32),
     /// It takes effect, but its completion never arrives.
     After,
@@ -56,9 +56,9 @@ pub enum Moment {
 pub enum OpKind {
     /// Any of them.
     Any,
-    /// List a folder.
+    /// List a directory.
     List,
-    /// Create a folder.
+    /// Create a directory.
     CreateDir,
     /// Open a file.
     Open,
@@ -66,17 +66,17 @@ pub enum OpKind {
     Write,
     /// Read bytes.
     Read,
-    /// Cut or extend a file.
+    /// Truncate or extend a file.
     Truncate,
-    /// Make files and folders durable.
+    /// Fsync files and directories.
     Sync,
-    /// Rename a file or folder.
+    /// Rename a file or directory.
     Rename,
     /// Remove a file.
     Remove,
-    /// Remove a folder.
+    /// Remove a directory.
     RemoveDir,
-    /// Forget a file id.
+    /// Close a file.
     Close,
 }
 
@@ -95,7 +95,7 @@ pub enum Decisive {
     Ready,
     /// A log opened.
     LogOpened,
-    /// Recovery cut a tail.
+    /// Recovery truncated a log's tail.
     TailCut,
     /// A segment rolled.
     SegmentRolled,
@@ -105,16 +105,16 @@ pub enum Decisive {
     LogStartMoved,
     /// A leader epoch began.
     BecameLeader,
-    /// An answer left for a client.
+    /// A response was sent to a client.
     Answered,
     /// It follows a leader in a new epoch.
     BecameFollower,
-    /// Its log is about to be cut, for it is not its leader's.
+    /// A follower is about to truncate a divergent log.
     LogDiverged,
-    /// A leader asks for other in-sync replicas: the change is in flight.
+    /// A leader has proposed an ISR change, which is in flight.
     IsrProposed,
-    /// It hears of another leader or of other in-sync replicas.
+    /// The broker learned of a new leader or ISR.
     PartitionChanged,
-    /// It decides for the cluster from now on, and another no longer.
+    /// The node became the active controller.
     BecameController,
 }

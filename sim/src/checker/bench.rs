@@ -1,4 +1,4 @@
-//! A bench for checkers: hand-made histories, good and bad.
+//! A test fixture that feeds constructed histories to a checker.
 
 use std::collections::BTreeMap;
 
@@ -21,12 +21,12 @@ use crate::{
     time::SimTime,
 };
 
-/// One checker before one partition, on one node unless others are stepped to.
+/// One checker and one partition. Actions apply to the current node.
 pub(super) struct Bench<C> {
     checker: C,
     ghost: Ghost,
     findings: Findings,
-    /// The disk of the present node.
+    /// The current node's disk.
     pub(super) disk: Disk,
     node: usize,
     other_disks: BTreeMap<usize, Disk>,
@@ -59,12 +59,12 @@ impl<C: Checker> Bench<C> {
         }
     }
 
-    /// Somebody tells the topic's id.
+    /// Makes the topic id known to the model.
     pub(super) fn name(&mut self) {
         self.ghost.admit(&partition(), OLD_ID);
     }
 
-    /// The topic is deleted and created anew under its name; returns the place of the new partition.
+    /// Deletes and recreates the topic; returns the new partition's index.
     pub(super) fn recreate(&mut self) -> Place {
         self.name();
         self.note(Note::DeletionAsked { topic_id: OLD_ID });
@@ -72,7 +72,7 @@ impl<C: Checker> Bench<C> {
         place.expect("the name is known")
     }
 
-    /// Goes to another node: what follows happens there.
+    /// Switches the current node.
     pub(super) fn on(&mut self, node: usize) {
         if node != self.node {
             let there = self.other_disks.remove(&node);
@@ -82,7 +82,6 @@ impl<C: Checker> Bench<C> {
         }
     }
 
-    /// The batches that the disk holds.
     pub(super) fn view(&self) -> LogView {
         ghost::view(self.ghost.places(), &self.disk)
     }
@@ -151,7 +150,7 @@ impl<C: Checker> Bench<C> {
         });
     }
 
-    /// A replica of the quorum in an epoch with a leader: its log is durable, and committed up to an offset.
+    /// Reports a quorum replica whose log is fsynced up to `end` and committed up to `committed`.
     pub(super) fn quorum_of(&mut self, (epoch, leader): (i32, i32), end: i64, committed: i64) {
         self.committed_metadata = committed;
         self.quorum(QuorumProbe {
@@ -163,7 +162,7 @@ impl<C: Checker> Bench<C> {
         });
     }
 
-    /// A leader is elected that may miss records, and the present node is the first to hear of it.
+    /// Reports an unclean election, which the current node sees first.
     pub(super) fn elect(&mut self, leader: i32, epoch: i32) {
         let (leader, epoch) = (NodeId(leader), Epoch(epoch));
         self.ghost
@@ -191,7 +190,7 @@ impl<C: Checker> Bench<C> {
         self.ghost.see_delete_records(Place(0), -1);
     }
 
-    /// The present node shows its state after a step.
+    /// Reports the current node's state after a step.
     pub(super) fn show(&mut self, probe: &Probe) {
         let (node, disk) = (self.node, &self.disk.clone());
         self.see(&Seen::Probe { node, probe, disk });
@@ -208,7 +207,7 @@ impl<C: Checker> Bench<C> {
         &self.ghost
     }
 
-    /// The machine loses power: all that `before` has and the disk has not is lost.
+    /// Reports a power loss of the batches that are in `before` but not on the disk.
     pub(super) fn lose_power(&mut self, before: &LogView) {
         let loss = Loss {
             files: 1,
@@ -226,12 +225,11 @@ impl<C: Checker> Bench<C> {
         self.now = self.now.plus_millis(millis);
     }
 
-    /// Whether nothing was found so far.
     pub(super) fn is_ok(&self) -> bool {
         self.findings.failed.is_empty()
     }
 
-    /// Whether the checker found something that says `words`.
+    /// Whether a finding contains `words`.
     pub(super) fn rejects(&self, words: &str) -> bool {
         let found = self.findings.failed.iter();
         found
@@ -273,7 +271,6 @@ impl<C: Checker> Bench<C> {
         });
     }
 
-    /// A write is acknowledged.
     pub(super) fn ack(&mut self, write: u64, base: i64) {
         self.caused_ack(write, base, None);
     }
@@ -288,7 +285,6 @@ impl<C: Checker> Bench<C> {
         self.caused_note(Note::Answered { write, outcome }, step);
     }
 
-    /// A read from an offset finds values.
     pub(super) fn read(&mut self, from: i64, values: &[u64]) {
         let high_watermark = from + i64::try_from(values.len()).unwrap();
         self.note(Note::Polled {
@@ -336,11 +332,11 @@ pub(super) fn records(from: i64, values: &[u64]) -> Vec<SeenRecord> {
         .collect()
 }
 
-/// The ids of a topic and of the one that takes its name.
+/// The topic ids before and after recreation.
 pub(super) const OLD_ID: Uuid = Uuid([1; 16]);
 pub(super) const NEW_ID: Uuid = Uuid([2; 16]);
 
-/// Three copies, of which two have what is committed.
+/// Replication factor 3 and min ISR 2.
 pub(super) const REPLICATED: Promise = Promise {
     durable: false,
     copies: 3,
@@ -348,7 +344,7 @@ pub(super) const REPLICATED: Promise = Promise {
     unclean: false,
 };
 
-/// A sound partition of ten records.
+/// A healthy partition of ten records.
 pub(super) fn sound() -> PartitionProbe {
     PartitionProbe {
         partition: partition(),
@@ -384,14 +380,13 @@ const fn moment(at: SimTime) -> Moment {
     Moment { at, step: 0 }
 }
 
-/// Appends batches, each from its first offset up to its end, to the log of the partition.
+/// Appends batches, given as (base offset, end offset), to the partition's log.
 pub(super) fn log(disk: &mut Disk, batches: &[(i64, i64)]) {
     let of_epoch_0: Vec<(i64, i64, i32)> =
         batches.iter().map(|(base, end)| (*base, *end, 0)).collect();
     log_of_epochs(disk, &of_epoch_0);
 }
 
-/// Appends batches with leader epochs.
 pub(super) fn log_of_epochs(disk: &mut Disk, batches: &[(i64, i64, i32)]) {
     append(disk, "t-0", batches);
 }
@@ -442,7 +437,7 @@ fn write(disk: &mut Disk, folder: &str, batches: Vec<Vec<u8>>) {
     };
     disk.apply(&FileOp::CreateDir { dir: folder }).unwrap();
     let OpResult::Opened { len: mut at } = disk.apply(&open).unwrap() else {
-        panic!("open answers with a length");
+        panic!("open returns a length");
     };
     for bytes in batches {
         let len = u64::try_from(bytes.len()).unwrap();

@@ -1,6 +1,6 @@
-//! CommitDurable: what the high watermark covers, and what is acknowledged, is where its rule wants it at that moment.
+//! CommitDurable: records are stored as the flush policy requires before they are committed or acknowledged.
 //!
-//! Under `durable` that is the disk, with the file's and the folder's entries; under `replicated` the page cache.
+//! `durable` requires an fsync of the data and of the directory entries above it; `replicated` requires the page cache.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,9 @@ use crate::{
     places,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct CommitDurable {
-    /// The high watermark looked at last, and whether a copy counted only when flushed.
+    /// The last high watermark checked, and whether the flush policy was `durable`.
     looked: BTreeMap<(usize, Place), (i64, bool)>,
 
     /// The step of each node's disk when its present incarnation started.
@@ -48,11 +47,11 @@ impl Checker for CommitDurable {
                 cause: Some(cause),
                 ..
             } if !ghost.is_beyond(cause.node) => {
-                // A recovery writes again what it keeps: since when the bytes were durable before it, the disk no longer tells.
-                // For what left before it the high watermark has been looked at.
+                // Recovery rewrites the batches that it keeps, which erases their earlier fsync times. The high watermark check
+                // covers responses sent before it.
                 let started = self.started.get(&cause.node).copied();
                 let is_of_present = started.is_none_or(|started| cause.step >= started);
-                // Nor does it tell of a replica that was removed while its response waited.
+                // The disk also has no record of a replica that was removed while its response waited.
                 let known = ghost.write(*write).filter(|write| {
                     is_of_present && !ghost.replica_sets.is_removed(cause.node, write.place)
                 });
@@ -98,9 +97,9 @@ impl CommitDurable {
         if looked.is_some_and(|(before, _)| before == probe.high_watermark) {
             return;
         }
-        // The rule may have changed after the move, in the same step.
+        // The flush policy may have changed after the high watermark advanced, in the same step.
         let durable = probe.durable && looked.is_none_or(|(_, durable)| durable);
-        // The broker hears of a failed fsync only after the page cache has lost the records, and writes on behind the hole.
+        // The broker sees a failed fsync only after the page cache has lost the records, and keeps appending after the hole.
         if !durable && ghost.has_lost_dirty_records(node, place) {
             return;
         }
@@ -252,7 +251,7 @@ mod tests {
         bench.caused_ack(2, 0, Some(early));
         assert!(
             bench.rejects("write 2") || !bench.is_ok(),
-            "luck is no promise kept"
+            "surviving by chance does not meet the guarantee"
         );
     }
 }

@@ -11,7 +11,7 @@ use crate::{disk::Disk, ghost::Ghost, history::Place};
 /// Kafka's default for internal topics, which no scenario changes.
 const REPLICATION_FACTOR: usize = 3;
 
-/// Fails if work is left at the judgement, or if the healed cluster keeps repeating a step.
+/// Fails if work remains at the final check, or if the healed cluster keeps repeating a step.
 #[derive(Debug, Default)]
 pub(super) struct Convergence {
     repeats: BTreeMap<String, usize>,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::{Checker, Seen, Verdict};
 use crate::ghost::Ghost;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Duplicate;
 

@@ -1,4 +1,4 @@
-//! IdentityRule: what belongs to a topic is never served, extended or thrown out under the id of another, whatever its name.
+//! IdentityRule: a topic's data is never served, appended to or discarded under another topic id, even if the names match.
 
 use std::collections::BTreeSet;
 
@@ -15,12 +15,11 @@ use crate::{
     places,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct IdentityRule {
-    /// Open logs whose folders were looked at since their processes started.
+    /// Open logs whose directories were checked since their process started.
     looked: BTreeSet<(usize, Place)>,
-    /// Folders that were put aside in this step.
+    /// Directories that were set aside in this step.
     aside: Vec<(usize, TopicPartition)>,
 }
 
@@ -94,7 +93,7 @@ impl IdentityRule {
     }
 }
 
-/// A folder is put aside only when its topic is deleted, or the partition is elsewhere.
+/// Checks that a directory is set aside only if its topic was deleted or the partition is assigned elsewhere.
 fn put_aside(
     ghost: &Ghost,
     node: usize,
@@ -170,7 +169,7 @@ mod tests {
         }
     }
 
-    /// The folder of the partition names the old topic.
+    /// Gives the partition directory the old topic id.
     fn with_old_folder(bench: &mut Bench<IdentityRule>) {
         let folder = FilePath::root(LogDirId(0)).join(&partition().to_string());
         let file = FileId(9);

@@ -12,7 +12,6 @@ use crate::{
     time::SimTime,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct InconsistentOffsets {
     bound: BTreeMap<(Place, i64), Binding>,
@@ -25,14 +24,14 @@ struct Binding {
     voucher: Voucher,
 }
 
-/// Who says so.
+/// The evidence that binds an offset to a value.
 #[derive(Clone, Copy, Debug)]
 enum Voucher {
-    /// All in-sync replicas.
+    /// An `acks=all` acknowledgement.
     All,
-    /// Only a leader of this epoch: nobody waited for other copies.
+    /// An `acks=1` acknowledgement from the leader of this epoch.
     Leader(Option<Epoch>),
-    /// Whoever this was read from.
+    /// A fetched record.
     Record(SeenRecord),
 }
 
@@ -190,7 +189,7 @@ impl Checker for InconsistentOffsets {
                     verdict,
                 );
             }
-            // What a reader saw and nobody acknowledged as safe may go with an allowed loss.
+            // An allowed loss may remove a record that was read but never acknowledged as safe.
             Seen::Node {
                 change:
                     NodeChange::LostPower { .. }
@@ -272,7 +271,7 @@ mod tests {
             bench.write(2, Acks::Leader, 1);
             bench.ack(2, 5);
             assert_eq!(bench.is_ok(), !durable);
-            // The next process knows better.
+            // The exemption does not extend to the next process.
             bench.write(3, Acks::Leader, 1);
             bench.ack(3, 5);
             assert!(bench.rejects("v3"));

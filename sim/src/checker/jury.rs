@@ -10,7 +10,7 @@ use crate::{
     application::Observation, disk::Disk, ghost::Ghost, history::Place, node::Probe, time::SimTime,
 };
 
-/// All checkers of a run, and what they found.
+/// All checkers of a run, with their findings.
 #[derive(Debug)]
 pub struct Jury {
     ghost: Ghost,
@@ -23,7 +23,7 @@ pub struct Jury {
 }
 
 impl Jury {
-    /// Seats checkers.
+    /// Combines checkers with the reference model that they share.
     #[must_use]
     pub fn new(ghost: Ghost, checkers: Vec<Box<dyn Checker>>) -> Self {
         Self {
@@ -72,7 +72,7 @@ impl Jury {
         self.applications.have_settled(&self.ghost, now)
     }
 
-    /// Shows them what happened.
+    /// Passes an event to the reference model and the checkers.
     pub fn see(&mut self, moment: Moment, seen: &Seen<'_>) {
         self.diff.see(seen);
         self.ghost.see(moment.at, seen);
@@ -85,7 +85,7 @@ impl Jury {
         }
     }
 
-    /// Shows them a broker's state after a step; incremental checkers get only the changes.
+    /// Passes on a broker's state after a step; incremental checkers get only the changes.
     pub(crate) fn see_step(&mut self, moment: Moment, node: usize, probe: &Probe, disk: &Disk) {
         let changes = self.diff.changes(&self.ghost, node, probe);
         if let Some(changes) = changes {
@@ -121,7 +121,7 @@ impl Jury {
         }
     }
 
-    /// Asks them for their judgement of the whole run.
+    /// Runs the end-of-run checks.
     pub fn judge(&mut self, moment: Moment) {
         for checker in &mut self.checkers {
             let mut verdict = Verdict::new(checker.name(), moment, &mut self.findings);
@@ -134,7 +134,7 @@ impl Jury {
         });
     }
 
-    /// Returns what they found so far.
+    /// Returns the findings so far.
     #[must_use]
     pub const fn findings(&self) -> &Findings {
         &self.findings
@@ -148,13 +148,13 @@ impl Jury {
         &mut self.ghost
     }
 
-    /// Returns what they share.
+    /// Returns the reference model.
     #[must_use]
     pub const fn ghost(&self) -> &Ghost {
         &self.ghost
     }
 
-    /// Finds the place of a partition that somebody names beside its topic's id.
+    /// Returns a partition's index, registering its topic id if that is new.
     pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
         self.ghost.admit(named, topic_id)
     }

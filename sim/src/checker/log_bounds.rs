@@ -15,9 +15,9 @@ use crate::{
 
 #[derive(Debug, Default)]
 pub(super) struct LogBounds {
-    /// When a client first heard of each higher offset.
+    /// When a client first saw each higher offset.
     heard: BTreeMap<(Place, Bound, Epoch), Vec<(SimTime, i64)>>,
-    /// When `heard` last took in the losses of a sole broker.
+    /// When the losses of a sole broker were last applied to these offsets.
     losses_read: BTreeMap<Place, SimTime>,
 }
 

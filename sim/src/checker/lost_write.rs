@@ -6,8 +6,7 @@ use crate::{
     history::{Acks, Place, WriteId},
 };
 
-/// Returns what is counted when bytes go bad of which no mark on the disk says that they were synced. Under `replicated` no sync
-/// was promised.
+/// Returns the exemption for corruption above the checkpointed flushed offset. `replicated` guarantees no fsync.
 pub(super) fn past_mark(ghost: &Ghost, place: Place) -> &'static str {
     if ghost.is_durable(place) {
         "durable record gone bad past the synced mark"
@@ -16,7 +15,6 @@ pub(super) fn past_mark(ghost: &Ghost, place: Place) -> &'static str {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct LostWrite;
 
@@ -39,7 +37,7 @@ impl Checker for LostWrite {
     }
 }
 
-/// Whether a leader still has a record that it cannot commit: too few others are left.
+/// Whether a leader still has a record that it cannot commit because too few replicas remain.
 fn waits(ghost: &Ghost, place: Place, offset: i64) -> bool {
     let bounds = ghost.drained_bounds(place);
     let has = |copy: &Copy| copy.runs && copy.leads && copy.end > offset;
@@ -61,7 +59,7 @@ fn is_unreadable(ghost: &Ghost, write: &Write, offset: i64) -> bool {
                 .any(|copy| copy.safe.written > offset))
 }
 
-/// Looks for all values of an acknowledged write in the drain; says which are missing without an excuse.
+/// Reports the values of an acknowledged write that are missing from the drain without an exemption.
 fn find(model: &Ghost, id: WriteId, write: &Write, verdict: &mut Verdict<'_>) {
     let Some((acked, at)) = write.acked else {
         return;

@@ -1,4 +1,4 @@
-//! What every node's disk holds of the metadata log, and what of it is committed: read from the disks, whatever the nodes say.
+//! Tracks each node's metadata log and the committed prefix by reading the disks.
 
 use std::collections::BTreeMap;
 
@@ -36,13 +36,12 @@ impl Held {
     }
 }
 
-/// The metadata log of one node.
 #[derive(Debug, Default)]
 struct Log {
     batches: Vec<Held>,
-    /// The log end and the flushed end for which it was read last.
+    /// The log end offset and flushed offset at the last read.
     looked: Option<(i64, i64)>,
-    /// The committed end shown last.
+    /// The last high watermark reported.
     committed: i64,
     /// The end of its latest snapshot, which holds the entries below. A paused leader may count them after they were trimmed.
     snapshot_end: i64,
@@ -74,14 +73,13 @@ impl Log {
     }
 }
 
-/// The metadata logs of all nodes.
 #[derive(Debug, Default)]
 pub(super) struct MetadataLogs {
     logs: BTreeMap<usize, Log>,
 }
 
 impl MetadataLogs {
-    /// Takes in a node's state; returns the committed ends before and after it if that rose.
+    /// Applies a probe; returns the old and new high watermark if it advanced.
     pub(super) fn see(&mut self, node: usize, probe: &Probe, disk: &Disk) -> Option<(i64, i64)> {
         let log = self.logs.entry(node).or_default();
         let ends = (probe.quorum.log_end, probe.quorum.flushed);
@@ -95,8 +93,8 @@ impl MetadataLogs {
         (now > before).then_some((before, now))
     }
 
-    /// Takes note of what happens to a node. One that ends in the middle of a step may have told others of a sync that it never
-    /// showed, so its disk is looked at once more.
+    /// Applies a node change. A process that dies mid-step may have acknowledged an fsync that no probe showed, so its disk is
+    /// reread.
     pub(super) fn change(&mut self, node: usize, change: &NodeChange<'_>, disk: &Disk) {
         if let Some(log) = self.logs.get_mut(&node)
             && change.ends_process()
@@ -108,7 +106,7 @@ impl MetadataLogs {
         {
             log.snapshot_end = 0;
         }
-        // What a disk held when it was replaced may still be under way to the leader, which counts it: it stays until there is a new log.
+        // The leader may still count an in-flight fetch from a replaced disk, so the old log is retained until a new one exists.
         if matches!(change, NodeChange::Started | NodeChange::LostPower { .. })
             && let Some(log) = self.logs.get_mut(&node)
         {
@@ -117,7 +115,7 @@ impl MetadataLogs {
         }
     }
 
-    /// Returns a node's batches that end before an offset and do not begin before another.
+    /// Returns a node's batches that lie within `from..until`.
     pub(super) fn between(&self, node: usize, from: i64, until: i64) -> &[Held] {
         let Some(log) = self.logs.get(&node) else {
             return &[];
@@ -142,7 +140,6 @@ impl MetadataLogs {
             .collect()
     }
 
-    /// Returns whether a node holds a batch.
     pub(super) fn holds(&self, node: usize, batch: &Held) -> bool {
         self.logs.get(&node).is_some_and(|log| {
             log.at(batch.base)
@@ -151,14 +148,14 @@ impl MetadataLogs {
     }
 }
 
-/// The committed metadata log: what a node was the first to call committed.
+/// The committed metadata log, as first reported by any node.
 #[derive(Debug, Default)]
 pub(super) struct Committed {
     batches: Vec<Held>,
 }
 
 impl Committed {
-    /// Adds what a node calls committed by now; returns the first of these batches that is another than the one committed there.
+    /// Adds a node's committed batches; returns the first conflict with an earlier commit.
     pub(super) fn add(&mut self, own: &[Held]) -> Option<(Held, Held)> {
         for held in own {
             let at = self.batches.partition_point(|known| known.last < held.base);
@@ -171,7 +168,6 @@ impl Committed {
         None
     }
 
-    /// Returns the committed batches from an offset on.
     pub(super) fn from(&self, offset: i64) -> &[Held] {
         let first = self.batches.partition_point(|held| held.last < offset);
         self.batches.get(first..).unwrap_or_default()

@@ -1,7 +1,7 @@
-//! Checkers: what must hold, told by ghost state that the system under test never sees.
+//! Checks invariants against a reference model that the system under test never sees.
 //!
-//! Each streams over what happens and keeps its own small state; [`Ghost`] is what several of them share. An outcome is ok,
-//! failed, or unknown, which fails the run too. Exemptions are counted in [`Findings::allowed`].
+//! Each checker consumes the event stream and has its own small state; [`Ghost`] holds the shared state. An outcome is ok, failed,
+//! or unknown, which also fails the run. Exemptions are counted in [`Findings::allowed`].
 
 use std::{collections::BTreeMap, fmt};
 
@@ -61,10 +61,10 @@ mod snapshot_log;
 mod tests;
 mod vote_once;
 
-/// A stretch of a run.
+/// A phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Nodes start, topics are made; nothing goes wrong.
+    /// Nodes start and topics are created, without faults.
     SetUp,
     /// Clients work and faults happen.
     Safety,
@@ -74,25 +74,25 @@ pub enum Phase {
     Drain,
 }
 
-/// Something a checker may look at.
+/// An event that checkers observe.
 #[derive(Clone, Copy, Debug)]
 pub enum Seen<'a> {
     /// A new phase begins.
     Phase(Phase),
-    /// A client wrote a line of the history.
+    /// A client recorded a history entry.
     Note {
         /// The client.
         client: usize,
-        /// The line.
+        /// The history entry.
         note: &'a Note,
-        /// The frame that made it write, if one did.
+        /// The response that caused the entry, if any.
         cause: Option<Cause<'a>>,
     },
-    /// A broker said what happens inside it.
+    /// A broker emitted an event.
     Event {
         /// The node.
         node: usize,
-        /// What.
+        /// The emitted event.
         event: &'a Event,
     },
     /// A broker took a step.
@@ -101,21 +101,21 @@ pub enum Seen<'a> {
         node: usize,
         /// Its state after it.
         probe: &'a Probe,
-        /// The truth about its disk.
+        /// The node's disk.
         disk: &'a Disk,
     },
     /// A node's process changed its state.
     Node {
         /// The node.
         node: usize,
-        /// How.
+        /// The state change.
         change: NodeChange<'a>,
-        /// The truth about its disk, after it.
+        /// The node's disk after the change.
         disk: &'a Disk,
     },
 }
 
-/// The frame of a broker that a client acts on.
+/// The origin of the response that a client is handling.
 #[derive(Clone, Copy, Debug)]
 pub struct Cause<'a> {
     /// The node that sent it.
@@ -124,7 +124,7 @@ pub struct Cause<'a> {
     pub left: SimTime,
     /// The step of the node's disk when it left.
     pub step: u64,
-    /// The truth about the node's disk.
+    /// The sender's disk.
     pub disk: &'a Disk,
 }
 
@@ -139,33 +139,33 @@ pub enum NodeChange<'a> {
     Crashed,
     /// The machine died.
     LostPower {
-        /// What its logs held before, by place.
+        /// Its logs before the power loss.
         before: &'a LogView,
-        /// What it lost.
+        /// The files and directory entries lost.
         loss: Loss,
     },
-    /// It was asked to stop in good order.
+    /// A clean shutdown was requested.
     StopAsked,
-    /// A sync failed, and the cache fell back to what the disk holds.
+    /// An fsync failed, and the page cache reverted to the disk's contents.
     LostDirty {
-        /// What its logs held before, by place.
+        /// Its logs before the failure.
         before: &'a LogView,
     },
-    /// It stopped as it was asked to.
+    /// It shut down cleanly.
     Stopped,
-    /// It did not stop though it was asked to, and was killed.
+    /// Its clean shutdown timed out, and it was killed.
     StopOverdue,
-    /// It stopped by itself.
+    /// It exited with a fatal error.
     GaveUp(&'a str),
-    /// It panicked, or spun without an end.
+    /// It panicked or looped forever.
     Panicked(&'a str),
-    /// A file went bad while it was down.
+    /// One of its files was corrupted.
     Damaged(&'a DamageDone),
     /// Its disk was replaced by an empty one.
     Wiped,
     /// Its disk acknowledged something that it did not do.
     Lied,
-    /// All faults are over but one of this node: it is dead, or cut off one way, to the end of the run.
+    /// The node stays dead, or partitioned in one direction, after all other faults end.
     LeftBehind,
     /// Its whole disk was restored from a snapshot while it was down.
     Restored {
@@ -220,11 +220,11 @@ impl NodeChange<'_> {
 pub struct Moment {
     /// Simulated time.
     pub at: SimTime,
-    /// The event of the run.
+    /// The event's sequence number in the run.
     pub step: u64,
 }
 
-/// Watches a run for one kind of broken promise.
+/// Checks one guarantee throughout a run.
 pub trait Checker: fmt::Debug {
     /// Returns its name in the catalogue.
     fn name(&self) -> &'static str;
@@ -233,7 +233,7 @@ pub trait Checker: fmt::Debug {
     fn is_incremental(&self) -> bool {
         false
     }
-    /// Looks at one thing that happened; the ghost knows of it already.
+    /// Observes an event that the reference model has already applied.
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>);
     /// Looks at the disks of all nodes: after each [`Seen::Node`], after new metadata, and once per second.
     fn see_disks(&mut self, ghost: &Ghost, disks: &[&Disk], verdict: &mut Verdict<'_>) {
@@ -245,18 +245,18 @@ pub trait Checker: fmt::Debug {
     }
 }
 
-/// A broken promise, or one about which nothing can be said.
+/// A guarantee that was violated or could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The checker.
     pub checker: &'static str,
     /// When it was found.
     pub at: SimTime,
-    /// The event of the run.
+    /// The event's sequence number in the run.
     pub step: u64,
-    /// What was promised.
+    /// The expected behaviour.
     pub promised: String,
-    /// What was seen.
+    /// The observed behaviour.
     pub seen: String,
 }
 
@@ -268,18 +268,18 @@ impl fmt::Display for Finding {
     }
 }
 
-/// All that the checkers found.
+/// The findings of all checkers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// Broken promises, in the order in which they were found.
+    /// Violations, in the order found.
     pub failed: Vec<Finding>,
     /// Guarantees that could not be checked. Each is in `failed` too.
     pub unknown: Vec<Finding>,
-    /// Things that the promises allow, by what they are.
+    /// How often each exemption applied.
     pub allowed: BTreeMap<&'static str, u64>,
 }
 
-/// Where one checker puts what it finds.
+/// Collects one checker's findings.
 #[derive(Debug)]
 pub struct Verdict<'a> {
     checker: &'static str,
@@ -288,7 +288,7 @@ pub struct Verdict<'a> {
 }
 
 impl<'a> Verdict<'a> {
-    /// Makes a place for the findings of a checker at a moment.
+    /// Creates a collector that attributes findings to `checker` at `moment`.
     pub const fn new(checker: &'static str, moment: Moment, findings: &'a mut Findings) -> Self {
         Self {
             checker,
@@ -297,7 +297,7 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    /// A promise was broken.
+    /// Reports a violation.
     pub fn fail(&mut self, promised: impl Into<String>, seen: impl Into<String>) {
         let finding = self.finding(promised.into(), seen.into());
         self.findings.failed.push(finding);
@@ -328,12 +328,12 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    /// Something happened that the promises allow; it is counted.
+    /// Counts a use of an exemption.
     pub fn allow(&mut self, what: &'static str) {
         *self.findings.allowed.entry(what).or_default() += 1;
     }
 
-    /// Returns when.
+    /// Returns the time of the event being checked.
     #[must_use]
     pub const fn at(&self) -> SimTime {
         self.moment.at
@@ -355,7 +355,7 @@ impl<'a> Verdict<'a> {
 pub fn all() -> Vec<Box<dyn Checker>> {
     vec![
         Box::new(no_panic::NoPanic),
-        // Whose data it is decides what all others say of it.
+        // First, because the other checkers depend on which topic the data belongs to.
         Box::<identity_rule::IdentityRule>::default(),
         Box::<commit_durable::CommitDurable>::default(),
         Box::<recovery_oracle::RecoveryOracle>::default(),
@@ -377,7 +377,7 @@ pub fn all() -> Vec<Box<dyn Checker>> {
         Box::<inconsistent_offsets::InconsistentOffsets>::default(),
         Box::<log_bounds::LogBounds>::default(),
         Box::<poll_order::PollOrder>::default(),
-        // A node that is not there answers nothing: the cause is told first.
+        // A node that is down also fails ProduceAnswered, so the root cause is reported first.
         Box::<rejoin::Rejoin>::default(),
         Box::<convergence::Convergence>::default(),
         Box::<produce_answered::ProduceAnswered>::default(),

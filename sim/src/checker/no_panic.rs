@@ -1,9 +1,8 @@
-//! NoPanic: no assertion, overflow or endless loop in a broker, and every answer is one that the protocol allows.
+//! NoPanic: no failed assertion, overflow or endless loop in a broker, and every response conforms to the protocol.
 
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::{ghost::Ghost, history::Note};
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct NoPanic;
 

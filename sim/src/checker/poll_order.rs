@@ -15,7 +15,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct PollOrder {
     positions: BTreeMap<(usize, Place), i64>,
-    /// The highest log start offset that any client was told.
+    /// The highest log start offset that any client received.
     starts: BTreeMap<Place, i64>,
 }
 

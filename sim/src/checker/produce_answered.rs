@@ -1,16 +1,14 @@
-//! ProduceAnswered: in a healed cluster every request is answered within its limit, and a retrying producer succeeds.
+//! ProduceAnswered: a healed cluster responds to every request within its timeout, and a retrying producer succeeds.
 
 use std::collections::BTreeSet;
 
 use super::{Checker, NodeChange, Phase, Seen, Verdict};
 use crate::{ghost::Ghost, history::Note, time::SimTime};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct ProduceAnswered {
-    /// Nodes that serve.
     ready: BTreeSet<usize>,
-    /// Since when all do that can.
+    /// Since when all nodes that can serve have been ready.
     ready_since: Option<SimTime>,
 }
 
@@ -26,7 +24,7 @@ impl Checker for ProduceAnswered {
                     NodeChange::Ready => {
                         self.ready.insert(*node);
                     }
-                    // The others need time to get on without it.
+                    // The other nodes need time to fail over.
                     NodeChange::LeftBehind => {}
                     _ => {
                         self.ready.remove(node);
@@ -50,7 +48,7 @@ impl Checker for ProduceAnswered {
                 let (phase, since) = ghost.phase();
                 let calm = phase == Phase::Settle || phase == Phase::Drain;
                 let since = self.ready_since.unwrap_or(SimTime::NEVER).max(since);
-                // A connection that lost its way before the heal stays lost, and its end that notices nothing goes on sending.
+                // A connection that went half-open before the heal stays so, and its unaware end keeps sending.
                 let is_sound = SimTime::from_nanos(*connected) > since;
                 let asked = SimTime::from_nanos(*asked);
                 let is_there = !ghost.is_left_behind(*node);
@@ -100,7 +98,7 @@ impl Checker for ProduceAnswered {
     }
 }
 
-/// So long after the heal brokers may wait for others on connections that lost their way before (`replica.socket.timeout.ms`).
+/// How long after the heal brokers may still wait on half-open connections (`replica.socket.timeout.ms`).
 const GRACE_MS: u64 = 5_000;
 
 #[cfg(test)]

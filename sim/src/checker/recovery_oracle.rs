@@ -1,7 +1,7 @@
-//! RecoveryOracle: a log opens with every synced record, of the unsynced ones with a prefix, and with nothing invented.
+//! RecoveryOracle: a log recovers every fsynced record, a prefix of the unsynced ones, and nothing else.
 //!
-//! A damaged synced record is repaired or reported, never silently cut: unless no mark on the disk said that it was synced. When
-//! only the process ended, the page cache is still there, and with it every whole record that was written.
+//! A corrupt record below the checkpointed flushed offset is repaired or reported, never silently truncated. A process crash
+//! preserves the page cache, and with it every completely written record.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,6 @@ use crate::{
     history::Place,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct RecoveryOracle {
     left: BTreeMap<usize, Left>,
@@ -24,11 +23,11 @@ pub(super) struct RecoveryOracle {
     opened: Vec<(usize, Place, i64, i64)>,
 }
 
-/// What a process left behind when it ended.
+/// A node's logs when its process ended.
 #[derive(Debug)]
 struct Left {
     logs: LogView,
-    /// The page cache went with it.
+    /// The page cache was lost too.
     by_power: bool,
 }
 
@@ -54,7 +53,7 @@ impl Checker for RecoveryOracle {
                     self.opened.push((*node, place, *start, *end));
                 }
             }
-            // Healing judges whether it may be.
+            // The Healing checker decides whether this is allowed.
             Seen::Event {
                 node,
                 event: Event::ReplicaSetAside { partition, .. },
@@ -145,12 +144,12 @@ impl RecoveryOracle {
             return;
         };
         let by_power = *by_power;
-        // What opens again later was changed since.
+        // Only the first open is checked: the log changes after that.
         let Some(left) = &logs.remove(&place) else {
             return;
         };
         let name = model.places().partition(place);
-        // Past bytes that went bad, what was never synced is beyond every promise.
+        // Unsynced records after a corruption are not guaranteed.
         let only_synced = by_power || is_corrupt;
         let kept = kept(left, model.start(place), only_synced);
         let mut now = ghost::view(model.places(), disk)
@@ -202,7 +201,7 @@ impl RecoveryOracle {
             }
         }
         if is_corrupt {
-            // What went bad at rest is not what was written.
+            // Corrupt batches differ from those that were written.
             return;
         }
         // A truncation that was not synced may be undone.
@@ -221,8 +220,8 @@ impl RecoveryOracle {
     }
 }
 
-/// Returns the batches that were synced, or all that were written, without a gap from the log start on: what lies beyond a
-/// lost one is out of reach, also when the lost ones were the first.
+/// Returns the fsynced or written batches that are contiguous from the log start offset. Batches after a hole are unreachable,
+/// even if the hole is at the start.
 fn kept(left: &[BatchMark], start: i64, only_synced: bool) -> &[BatchMark] {
     let Some(first) = left.first().filter(|first| first.base <= start) else {
         return &[];
@@ -394,7 +393,7 @@ mod tests {
         assert!(bench.rejects("not what they were"));
     }
 
-    /// The write was still under way when the log was first looked at with these offsets.
+    /// The write was still in flight when the model first read the log at these offsets.
     #[test]
     fn record_that_was_cut_and_not_synced_may_be_there_again_after_a_power_loss() {
         let mut bench = Bench::of(RecoveryOracle::default(), REPLICATED);

@@ -1,11 +1,10 @@
-//! Rejoin: a restarted node starts, or says by name why it cannot; it does not die again and again.
+//! Rejoin: a restarted node becomes ready or exits with a named error; it does not crash-loop.
 
 use std::collections::BTreeMap;
 
 use super::{Checker, NodeChange, Phase, Seen, Verdict, exemptions::is_rebuilt};
 use crate::ghost::Ghost;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Rejoin {
     nodes: BTreeMap<usize, State>,
@@ -70,7 +69,7 @@ impl Checker for Rejoin {
                 state.ready = false;
                 let (phase, _) = ghost.phase();
                 if ghost.majority() > 1 && phase < Phase::Settle {
-                    // Its leaderships wait for a controller, and there may be none.
+                    // Controlled shutdown needs a controller, and there may be none.
                     verdict.allow("orderly stop that waited for the controller too long");
                     return;
                 }

@@ -209,7 +209,7 @@ impl Replica<'_> {
 
     fn check_batches(&self, from: i64, until: i64) -> Check {
         let Self { model, place, .. } = *self;
-        // A replica keeps records that left the log until a leader tells it so.
+        // A replica keeps records that left the log until a leader makes it truncate.
         let until = until.min(model.first_lost(place).unwrap_or(until));
         if from >= until {
             return Ok(());

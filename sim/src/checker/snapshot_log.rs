@@ -1,4 +1,4 @@
-//! SnapshotLog: the metadata log and its snapshots have no hole between them, and neither says more than what is committed.
+//! SnapshotLog: there is no gap between the metadata log and its snapshot, and neither claims more than is committed.
 
 use std::collections::BTreeMap;
 
@@ -8,10 +8,9 @@ use crate::{
     node::QuorumProbe,
 };
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotLog {
-    /// The log start, the snapshot's end and the epoch looked at last.
+    /// The last log start offset, snapshot end offset and epoch checked.
     looked: BTreeMap<usize, (i64, Option<i64>, i32)>,
 }
 

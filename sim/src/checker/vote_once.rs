@@ -1,8 +1,7 @@
-//! VoteOnce: with one disk a node votes for at most one candidate in an epoch, and its epoch never goes back. A vote that is not
-//! durable may be given again, so a leader rests on durable ones only.
+//! VoteOnce: on one disk, a node votes for at most one candidate per epoch, and its epoch never decreases. An unsynced vote may be
+//! cast again, so a leader needs a majority of durable votes.
 //!
-//! A process that dies in the middle of a step may have told of a vote that nobody has seen. Its next incarnation shows what was
-//! durable; until then its vote is neither there nor missing.
+//! A process that dies mid-step may have granted a vote that no probe showed. That vote is unknown until the node restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +10,6 @@ use seedlog_core::ids::{Epoch, NodeId};
 use super::{Checker, NodeChange, Seen, Verdict};
 use crate::ghost::{Ghost, Voters};
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct VoteOnce {
     nodes: BTreeMap<usize, Ballot>,
@@ -19,7 +17,7 @@ pub(super) struct VoteOnce {
     led: BTreeMap<usize, Epoch>,
     /// Nodes whose process ended after their vote was last seen.
     unseen: BTreeSet<usize>,
-    /// Leaders that have a majority only if some of those voted for them.
+    /// Leaders whose majority depends on the votes of those nodes.
     open: Vec<(NodeId, Epoch, Option<Voters>)>,
 }
 
@@ -40,7 +38,7 @@ impl Checker for VoteOnce {
 
     fn see(&mut self, ghost: &Ghost, seen: &Seen<'_>, verdict: &mut Verdict<'_>) {
         match seen {
-            // What a start has not read yet is no vote.
+            // A starting node has not loaded its vote yet.
             Seen::Probe { node, probe, .. }
                 if probe.quorum.voted_epoch > Epoch(0) && !ghost.is_quorum_exempt(*node) =>
             {
@@ -88,7 +86,7 @@ impl Checker for VoteOnce {
 }
 
 impl VoteOnce {
-    /// Counts the durable votes that a new leader rests on. A voter that is in a later epoch by now tells nothing any more.
+    /// Counts a new leader's durable votes. The vote of a node in a later epoch can no longer be observed.
     fn count(
         &mut self,
         ghost: &Ghost,

@@ -1,4 +1,4 @@
-//! Who has a role at the moment of a fault.
+//! Resolves a fault's target role to a node.
 
 use seedlog_core::ids::{Epoch, TopicPartition};
 
@@ -6,9 +6,7 @@ use super::Cluster;
 use crate::{aim::Aim, history::Place, node::Probe, places};
 
 impl Cluster {
-    /// Returns who has a role now.
-    ///
-    /// Nobody is asked: a stale leader counts until a newer one shows.
+    /// Returns the node that has a role now. A stale leader counts until a probe shows a newer one.
     pub(super) fn aim(&self, at: Aim) -> Option<usize> {
         match at {
             Aim::Controller => {
@@ -40,7 +38,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the node that says so for the highest epoch, the first of equals.
+    /// Returns the first node with the highest epoch.
     fn newest(&self, epoch: impl Fn(usize, &Probe) -> Option<Epoch>) -> Option<usize> {
         let mut found: Option<(Epoch, usize)> = None;
         for node in 0..self.hosts.len() {
@@ -60,7 +58,7 @@ impl Cluster {
         Some(probe)
     }
 
-    /// Returns the partition of a place as brokers name it, counted over again past the last one.
+    /// Returns the broker-visible partition at an index, modulo the partition count.
     fn place(&self, place: usize) -> Option<TopicPartition> {
         let places = self.jury.ghost().places();
         let place = place.checked_rem(places.len())?;

@@ -1,4 +1,4 @@
-//! How far replicas lag behind their leaders, and how long it takes them at most to catch up.
+//! Bounds the time that followers need to catch up with their leaders.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +7,16 @@ use seedlog_core::ids::{NodeId, TopicPartition};
 use super::{Cluster, Surroundings};
 use crate::node::{PartitionProbe, Probe};
 
-/// How long a follower takes for one fetch at most, once all faults are over: a question and an answer travel, the leader reads,
-/// the follower writes and syncs, and each of the three may be told of late.
+/// Returns the longest fault-free fetch round: request, response, read, write and fsync, with all three completions delayed.
 pub(super) fn round_nanos(surroundings: &Surroundings) -> u64 {
     let (link, disk) = (&surroundings.links, &surroundings.disks);
     2 * link.delay.1 + 2 * disk.op.1 + 4 * disk.sync.1
 }
 
 impl Cluster {
-    /// Returns how long it takes at most until all replicas that run are in sync and have all; `None` when they are and have.
+    /// Returns an upper bound on the time until all live replicas are in the ISR and caught up; `None` if they already are.
     ///
-    /// A fetch brings the rest of a segment, or as much as a follower asks for, and is counted before the next one: so many
-    /// rounds it takes.
+    /// Fetches are sequential, and each returns at most the rest of a segment or the follower's fetch size.
     #[must_use]
     pub fn catch_up_nanos(&self) -> Option<u64> {
         let hosts = self.hosts.iter().enumerate();
@@ -46,7 +44,7 @@ impl Cluster {
         rounds.map(|rounds| rounds.saturating_mul(self.fetch_round_nanos))
     }
 
-    /// Returns how many fetches it takes from an offset to the end of a leader's log, and one more to say so.
+    /// Returns the number of fetches from an offset to the leader's log end, plus one to report that position.
     fn rounds_from(&self, leader: usize, partition: &TopicPartition, from: i64) -> u64 {
         let disk = &self.hosts[leader].device.disk;
         let asked = self.hosts[leader].seat.config.properties.get(FETCH_SIZE);
@@ -62,7 +60,7 @@ impl Cluster {
             for mark in marks.iter().filter(|mark| mark.last >= from) {
                 let size = mark.end - mark.at;
                 if size > room {
-                    // The first batch of an answer comes whole, however large.
+                    // A response includes its first batch regardless of size.
                     rounds += 1;
                     room = asked;
                 }
@@ -100,7 +98,7 @@ fn leaders(
     leaders.collect()
 }
 
-/// How much a follower asks for, and how much that is where nobody sets it.
+/// The config for a follower's fetch size, and its default.
 const FETCH_SIZE: &str = "replica.fetch.max.bytes";
 const FETCH_BYTES: usize = 1 << 20;
 

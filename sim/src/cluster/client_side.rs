@@ -1,4 +1,4 @@
-//! The clients' side.
+//! Drives simulated clients and routes their frames and history entries.
 
 use std::{
     collections::BTreeMap,
@@ -77,20 +77,20 @@ impl Cluster {
         ClientId(client)
     }
 
-    /// Asks all clients to begin nothing new.
+    /// Makes all clients finish their pending work and start no more.
     pub fn wind_down(&mut self) {
         for client in 0..self.visitors.len() {
             self.tell(client, ClientInput::WindDown);
         }
     }
 
-    /// Whether a client has nothing under way.
+    /// Whether a client has no pending work.
     #[must_use]
     pub fn is_idle(&self, client: ClientId) -> bool {
         self.visitors[client.0].machine.is_idle()
     }
 
-    /// Whether no client has anything under way.
+    /// Whether all clients are idle.
     #[must_use]
     pub fn all_idle(&self) -> bool {
         self.visitors
@@ -98,7 +98,7 @@ impl Cluster {
             .all(|visitor| visitor.machine.is_idle())
     }
 
-    /// Says what clients still have under way.
+    /// Describes the clients' pending work.
     #[must_use]
     pub fn client_status(&self) -> String {
         let busy = self.visitors.iter().enumerate();

@@ -1,4 +1,4 @@
-//! What the test kit does to a cluster. Its faults last until it ends them, and it words their trace lines itself.
+//! The test kit's hooks into a cluster. The kit ends its faults and writes their trace lines itself.
 
 use std::collections::BTreeSet;
 

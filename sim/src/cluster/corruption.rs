@@ -1,4 +1,4 @@
-//! Corrupts a file of a node, and tells the checkers which data that puts at risk.
+//! Corrupts a node's file, and notifies the checkers of the data at risk.
 
 use super::{Cluster, fault_budget::may_corrupt};
 use crate::{

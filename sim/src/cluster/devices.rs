@@ -90,7 +90,7 @@ impl Cluster {
                 period_ms,
                 for_ms,
             } => clock.strobe(by_ms, millis(period_ms), now.plus_millis(for_ms)),
-            // A monotonic clock that nobody reads can stand still unnoticed.
+            // A clock stall has no effect while no process runs.
             ClockFault::Stall { .. } if !is_running => return Effect::None,
             ClockFault::Stall { for_ms } => clock.stall(now, now.plus_millis(for_ms)),
         }

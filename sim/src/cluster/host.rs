@@ -1,4 +1,4 @@
-//! One node: its machine while it runs, and what outlives each incarnation: disk, clock and seat.
+//! One node's state: its running broker, and the disk, clock and config that outlive restarts.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,29 +19,27 @@ use crate::{
     time::SimTime,
 };
 
-/// How a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Status {
-    /// No process; the machine answers that nobody is there.
+    /// No process runs; connections are refused.
     Down,
-    /// No machine: nobody answers at all.
+    /// Powered off; connection attempts get no response.
     Off,
     /// The process recovers or registers.
     Starting,
-    /// Clients are served.
     Ready,
-    /// It was asked to stop.
+    /// A clean shutdown is in progress.
     Stopping,
 }
 
-/// What to do when a stopping node has stopped.
+/// The restart that follows a clean shutdown.
 #[derive(Clone, Debug)]
 pub(super) struct Return {
     pub(super) down_nanos: u64,
     pub(super) damage: Option<(Damage, Glob)>,
 }
 
-/// What keeps new connections out for a while.
+/// Blocks new connections temporarily.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Door {
     until: SimTime,
@@ -56,13 +54,12 @@ impl Door {
         }
     }
 
-    /// Whether somebody finds it shut now, and is the first one.
+    /// Returns `None` if connections are allowed, or else whether this is the first one blocked.
     pub(super) fn knock(&mut self, now: SimTime) -> Option<bool> {
         (self.until > now).then(|| !std::mem::replace(&mut self.knocked, true))
     }
 }
 
-/// A node of the cluster.
 pub(super) struct Host {
     pub(super) seat: Seat,
     pub(super) release: Release,
@@ -75,7 +72,7 @@ pub(super) struct Host {
     /// When the earliest timer event is scheduled.
     pub(super) armed: Option<SimTime>,
     pub(super) paused_until: Option<SimTime>,
-    /// How long it takes for each input, and until when that is so.
+    /// When CPU starvation ends, and the delay per input until then.
     pub(super) starved: Option<(SimTime, u64)>,
     /// It still handles the last input.
     pub(super) busy_until: SimTime,
@@ -91,23 +88,23 @@ pub(super) struct Host {
     pub(super) returning: bool,
     /// It was never started.
     pub(super) is_absent: bool,
-    /// It bears the id of another node.
+    /// It duplicates another node's id.
     pub(super) is_double: bool,
-    /// A standing fault keeps it from taking part.
+    /// It has a permanent fault.
     pub(super) is_left_behind: bool,
-    /// Timeouts at one and the same instant.
+    /// The number of timeouts at one instant, to detect busy loops.
     pub(super) spins: (SimTime, u32),
-    /// The last thing it said before giving up.
+    /// Its fatal error message.
     pub(super) last_words: Option<String>,
-    /// Partitions that it said it cannot serve.
+    /// Partitions that it reported offline.
     pub(super) offline: BTreeSet<TopicPartition>,
-    /// The ids of the topics whose partitions it has, since any topic was deleted.
+    /// The topic ids of its partitions, tracked once any topic has been deleted.
     pub(super) topic_ids: BTreeMap<TopicPartition, Uuid>,
     /// How often it started since it was last ready.
     pub(super) starts: u32,
-    /// How many lies of its disk were noticed.
+    /// How many of its disk's false acknowledgements have been reported.
     pub(super) lies_seen: u64,
-    /// Connections that it dialled, by its own numbers, and the largest frame that may come over each.
+    /// Its outbound connections, each with the maximum response size.
     pub(super) dialled: BTreeMap<ConnectionId, (LinkId, usize)>,
 }
 
@@ -120,7 +117,7 @@ impl Host {
         self.paused_until.is_some_and(|until| until > now) || self.busy_until > now
     }
 
-    /// Returns how long it takes for an input that it begins to handle now.
+    /// Returns the processing delay of an input that starts now.
     pub(super) fn effort(&self, now: SimTime) -> Option<u64> {
         let (until, nanos) = self.starved?;
         (until > now).then_some(nanos)
@@ -147,7 +144,7 @@ impl std::fmt::Debug for Host {
     }
 }
 
-/// Something that happens in the cluster.
+/// An entry in the cluster's event queue.
 #[derive(Clone, Debug)]
 pub(super) enum Happening {
     NodeTimer {

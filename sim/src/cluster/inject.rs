@@ -1,4 +1,4 @@
-//! Carrying out the fault plan, and healing.
+//! Injects the faults of a plan, and heals them.
 
 use super::{
     Cluster, Happening, Status,
@@ -21,18 +21,18 @@ use crate::{
 };
 
 impl Cluster {
-    /// Sets how far faults may go.
+    /// Sets the fault budget.
     pub const fn set_budget(&mut self, budget: Budget) {
         self.plan.budget = Some(budget);
     }
 
-    /// Lets a fault happen now.
+    /// Injects a fault now.
     pub fn strike(&mut self, fault: Fault) {
         let index = self.plan.push(fault);
         self.fire(index);
     }
 
-    /// A decisive event happened on a node: faults may wait for it.
+    /// Triggers the faults that wait for this event on a node.
     pub(super) fn decisive(&mut self, node: usize, event: Decisive) {
         if self.plan.faults.is_empty() {
             return;
@@ -47,7 +47,6 @@ impl Cluster {
         }
     }
 
-    /// The moment of a planned fault has come.
     pub(super) fn fire(&mut self, index: usize) {
         let Some(waiting) = self.plan.faults.get_mut(index) else {
             return;
@@ -96,7 +95,6 @@ impl Cluster {
         }
     }
 
-    /// Whether a planned fault will happen when its moment comes.
     pub(super) fn will_fire(&self, index: usize) -> bool {
         let waiting = self.plan.faults.get(index).filter(|fault| !fault.done);
         self.phase == Phase::Safety
@@ -110,7 +108,7 @@ impl Cluster {
             && fault.node().is_none_or(|node| node < self.hosts.len())
     }
 
-    /// Ends all faults: machines are on, processes started, disks and links well.
+    /// Ends all faults: powers machines on, starts processes, and repairs disks and links.
     pub fn heal(&mut self) {
         let now = self.engine.now();
         self.network.heal();
@@ -132,7 +130,7 @@ impl Cluster {
             self.resume(node);
             self.arm(node);
             if !self.hosts[node].offline.is_empty() {
-                // What an error took offline comes back with a restart, as an operator would try.
+                // Restart the broker to bring its offline replicas back, as an operator would.
                 let (down_nanos, damage) = (1_000_000, None);
                 if self.hosts[node].status == Status::Starting {
                     self.crash(node, down_nanos);
@@ -243,7 +241,7 @@ impl Cluster {
         Effect::Now
     }
 
-    /// Lets what was blocked by cuts that are over go on its way.
+    /// Delivers the packets held by network partitions that have ended.
     pub(super) fn release_cuts(&mut self) {
         for (at, arrival) in self.network.release(self.engine.now()) {
             self.schedule_arrival(at, arrival);
@@ -367,7 +365,7 @@ impl Cluster {
         let too_long = Happening::StopTooLong { node, incarnation };
         self.engine.schedule_in(STOP_PATIENCE_NANOS, too_long);
         self.node_changed(node, NodeChange::StopAsked);
-        // A fault may strike between two outputs of one step: what it asks for comes after all of them.
+        // A fault may fire between two outputs of one step, so the shutdown request is queued after them.
         let asked = Happening::StopAsked { node, incarnation };
         self.engine.schedule_in(0, asked);
         Effect::Now
@@ -394,7 +392,7 @@ impl Cluster {
                 Effect::None => Effect::None,
             };
         }
-        // What is down already, or without power, goes bad as well.
+        // A node that is already down or powered off is corrupted too.
         self.crash(node, down_nanos);
         self.corrupt(node, damage, file)
     }
@@ -412,7 +410,7 @@ impl Cluster {
 /// Whether a fault changed something.
 pub(super) enum Effect {
     Now,
-    /// When its operation, its connection, an answer or the end of its process comes; it is counted then.
+    /// Counted later, when it hits an operation, a connection, a response or the end of the process.
     Later,
     None,
 }
@@ -429,5 +427,5 @@ const fn intact_after(down_ms: u64) -> Return {
 }
 
 const FAULT_MARK: u64 = 0x6661_756c_7400;
-/// How long a supervisor waits for an orderly stop before it kills the process.
+/// How long a supervisor waits for a clean shutdown before it kills the process.
 const STOP_PATIENCE_NANOS: u64 = 60_000_000_000;

@@ -1,6 +1,6 @@
-//! The cluster: nodes and clients on one event queue.
+//! Runs nodes and clients on one event queue.
 //!
-//! The cluster plays the driver for every machine. It decides when things happen, never what they mean.
+//! The cluster drives every state machine. It controls the timing of events and does not interpret them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -52,7 +52,7 @@ use client_side::Visitor;
 use host::{Door, Happening, Host, Status};
 use waiting::PlanRunner;
 
-/// How the world around the nodes is.
+/// The simulated environment: network latency, disk latency and clock skew.
 #[derive(Clone, Debug, Default)]
 pub struct Surroundings {
     /// Delays of the network.
@@ -63,7 +63,7 @@ pub struct Surroundings {
     pub skew_ms: Vec<i64>,
 }
 
-/// Nodes, clients, and everything between them.
+/// The simulated nodes, clients and network.
 #[derive(Debug)]
 pub struct Cluster {
     engine: Engine<Happening>,
@@ -72,7 +72,7 @@ pub struct Cluster {
     visitors: Vec<Visitor>,
     applications: Applications,
     links_of_clients: BTreeMap<LinkId, (usize, crate::client::ClientLink)>,
-    /// Connections that nodes dialled, by the node's own number.
+    /// The dialling node's connection id for each inter-node link.
     links_of_nodes: BTreeMap<LinkId, ConnectionId>,
     jury: Jury,
     trace: Trace,
@@ -80,9 +80,8 @@ pub struct Cluster {
     probe: Probe,
     chance: Stream,
     streams: Streams,
-    /// How many orders operators were given.
+    /// The number of admin operations started.
     orders: usize,
-    /// How the topics of the scenario are made.
     topics: Vec<TopicPlan>,
     tally: Tally,
     taps: taps::Taps,
@@ -93,13 +92,12 @@ pub struct Cluster {
     batch_nanos: u64,
     phase: Phase,
     sent_pending: BTreeSet<(usize, ConnectionId)>,
-    /// Who said last that it leads a partition, and where its epoch began.
+    /// The last node to report leading each partition, and its epoch's start offset.
     led_by: BTreeMap<TopicPartition, (usize, Offset)>,
-    /// Writes that left and are not answered.
     writes_under_way: u64,
     /// The event to describe, and its description.
     described: Option<(u64, String)>,
-    /// How long a follower takes for one fetch at most.
+    /// The longest duration of one follower fetch.
     fetch_round_nanos: u64,
 }
 
@@ -199,12 +197,12 @@ impl Cluster {
         }
     }
 
-    /// Keeps the digest after each event, to compare two runs.
+    /// Records the digest after each event, to compare two runs.
     pub fn keep_journal(&mut self) {
         self.engine.keep_journal();
     }
 
-    /// Lets a plan's faults happen from now on; its times count from now.
+    /// Starts a fault plan; its times count from now.
     pub fn set_plan(&mut self, plan: Plan) {
         let at_times = self.plan.load(plan);
         for (index, at_ms) in at_times {
@@ -222,16 +220,14 @@ impl Cluster {
         self.jury.see(moment, &Seen::Phase(phase));
     }
 
-    /// Runs until `limit`, until `done` says so, or until a checker found something.
-    ///
-    /// Returns whether `done` said so.
+    /// Runs until `limit`, until `done` returns true, or until a checker fails. Returns whether `done` ended the run.
     pub fn run(&mut self, limit: SimTime, mut done: impl FnMut(&Self) -> bool) -> bool {
         let mut asked = self.engine.steps();
         loop {
             if !self.jury.findings().failed.is_empty() {
                 return false;
             }
-            // `done` may look at every node and client: not after each event.
+            // `done` may scan every node and client, so it is not called after each event.
             if self.engine.steps() >= asked {
                 if done(self) {
                     return true;
@@ -249,7 +245,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the present.
+    /// Returns the current simulated time.
     #[must_use]
     pub const fn now(&self) -> SimTime {
         self.engine.now()
@@ -261,7 +257,7 @@ impl Cluster {
         self.engine.steps()
     }
 
-    /// Returns what was counted so far.
+    /// Returns the run's counters.
     #[must_use]
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
@@ -283,7 +279,7 @@ impl Cluster {
         &self.jury
     }
 
-    /// Asks the checkers for their judgement of the whole run.
+    /// Runs the end-of-run checks.
     pub fn judge(&mut self) {
         let moment = self.moment();
         self.show_disks();
@@ -295,19 +291,19 @@ impl Cluster {
         self.jury.see_disks(self.moment(), &disks);
     }
 
-    /// Returns the last lines.
+    /// Returns the trace of recent events.
     #[must_use]
     pub const fn trace(&self) -> &Trace {
         &self.trace
     }
 
-    /// Returns a node's disk: the truth about it.
+    /// Returns a node's disk.
     #[must_use]
     pub fn disk(&self, node: usize) -> &crate::disk::Disk {
         &self.hosts[node].device.disk
     }
 
-    /// Returns how many nodes say that they cannot serve a partition.
+    /// Returns how many nodes report a partition as offline.
     #[must_use]
     pub fn offline_copies(&self, partition: &TopicPartition) -> usize {
         let hosts = self.hosts.iter();
@@ -316,7 +312,7 @@ impl Cluster {
             .count()
     }
 
-    /// Whether all nodes serve clients that can: but for one that a standing fault keeps from it, and one that bears the id of another.
+    /// Whether all nodes serve clients, except those with a permanent fault or a duplicate node id.
     #[must_use]
     pub fn all_ready(&self) -> bool {
         let hosts = self.hosts.iter();
@@ -348,17 +344,17 @@ impl Cluster {
         self.engine.digest()
     }
 
-    /// Takes the digests after each event, if they were kept.
+    /// Takes the per-event digests, if they were recorded.
     pub fn take_journal(&mut self) -> Option<Vec<u64>> {
         self.engine.take_journal()
     }
 
-    /// Describes an event in words, when it happens.
+    /// Requests a description of the event with this sequence number.
     pub fn describe(&mut self, step: u64) {
         self.described = Some((step, String::new()));
     }
 
-    /// Takes the description, if one was asked for.
+    /// Takes the description, if one was requested.
     pub fn take_description(&mut self) -> Option<String> {
         self.described.take().map(|(_, words)| words)
     }

@@ -1,4 +1,4 @@
-//! What inputs, operations and events of a machine are called in digests, tallies and plans.
+//! Names a broker's inputs, operations and events for digests, counters and plans.
 
 use seedlog_core::{
     broker::Input,

@@ -1,4 +1,4 @@
-//! The nodes' side: starting, feeding and stopping machines, and doing what they want done.
+//! Starts and stops brokers, feeds them inputs and executes their outputs.
 
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -28,7 +28,6 @@ use crate::{
 };
 
 impl Cluster {
-    /// Starts a new incarnation.
     pub(super) fn start(&mut self, node: usize) {
         let now = self.engine.now();
         self.hosts[node].returning = false;
@@ -60,7 +59,7 @@ impl Cluster {
         }
     }
 
-    /// Feeds an input, or keeps it while the node is paused.
+    /// Feeds an input, or queues it while the node is paused.
     pub(super) fn feed(&mut self, node: usize, input: Input) {
         let now = self.engine.now();
         let host = &mut self.hosts[node];
@@ -179,14 +178,14 @@ impl Cluster {
         };
         let until = self.network.busy_until(link, side.other());
         if until > self.engine.now() {
-            // More was sent since: it is not all out yet.
+            // More data was queued since, and is not yet transmitted.
             self.expect_sent(node, connection, until);
         } else if self.network.is_open(link, side) {
             self.feed(node, Input::Sent { connection });
         }
     }
 
-    /// Has the node told when the last byte has left.
+    /// Schedules a notification for when the last byte has been transmitted.
     fn expect_sent(&mut self, node: usize, connection: ConnectionId, at: SimTime) {
         if self.sent_pending.insert((node, connection)) {
             let incarnation = self.hosts[node].incarnation;
@@ -199,7 +198,7 @@ impl Cluster {
         }
     }
 
-    /// The process ends; `machine` says whether the whole machine does.
+    /// Ends the process; `machine` is true if the whole host goes down.
     pub(super) fn lose_process(&mut self, node: usize, machine: bool) {
         let now = self.engine.now();
         let host = &mut self.hosts[node];
@@ -233,7 +232,7 @@ impl Cluster {
         self.show_disks();
     }
 
-    /// Goes on with a paused or busy node: what waited happens now, up to the next input that takes its time.
+    /// Feeds a paused or busy node its queued inputs, until one makes it busy again.
     pub(super) fn resume(&mut self, node: usize) {
         let now = self.engine.now();
         let host = &mut self.hosts[node];
@@ -249,7 +248,7 @@ impl Cluster {
                 return;
             }
             if host.is_paused(now) {
-                // Behind what waited before comes what it told itself meanwhile.
+                // The backlog precedes the inputs that the node has generated meanwhile.
                 backlog.push_front(input);
                 backlog.append(&mut host.backlog);
                 host.backlog = backlog;
@@ -265,7 +264,7 @@ impl Cluster {
         if host.incarnation != incarnation || host.status != Status::Stopping {
             return;
         }
-        // A supervisor's patience ends: the process is killed.
+        // The shutdown timed out, so the supervisor kills the process.
         let back = host.stopping.clone();
         self.end_operations(node);
         self.lose_process(node, false);
@@ -328,7 +327,7 @@ impl Cluster {
         );
     }
 
-    /// Nobody takes what arrived at `at`: the other end gets a reset.
+    /// Sends a reset to the peer, because no process is receiving at `at`.
     fn answer_reset(&mut self, link: LinkId, at: Side) {
         let now = self.engine.now();
         if let Some((at, arrival)) = self.network.close(now, link, at) {
@@ -344,7 +343,7 @@ impl Cluster {
         }
     }
 
-    /// Takes all outputs of a machine and does what they want.
+    /// Executes all pending outputs of a broker.
     fn drain(&mut self, node: usize, mut needs_check: bool) {
         let incarnation = self.hosts[node].incarnation;
         loop {
@@ -423,7 +422,7 @@ impl Cluster {
                     }
                 }
             }
-            // Its clients are few.
+            // A simulation has too few clients to reach the limit.
             Output::LimitConnections { .. } => {}
             Output::Storage(op) => self.submit(node, op),
             Output::Event(event) => self.event(node, event),
@@ -474,7 +473,7 @@ impl Cluster {
         }
     }
 
-    /// Puts a frame together; its file ranges are read as they are now.
+    /// Assembles a frame from the current contents of its file ranges.
     fn assemble(&self, node: usize, frame: Frame) -> Result<Bytes, (FileId, StorageFault)> {
         let parts = match frame {
             Frame::Whole(bytes) => return Ok(bytes),
@@ -570,7 +569,7 @@ impl Cluster {
         let asked = host.status == Status::Stopping;
         let words = host.last_words.clone();
         if !asked {
-            // Why it gives up may be what it did last.
+            // Its last step may explain the fatal error.
             self.look(node);
         }
         self.end_operations(node);
@@ -585,8 +584,7 @@ impl Cluster {
         self.come_back(node, back);
     }
 
-    /// A process is gone: each of its operations under way takes effect, or not; a sync among them may still fail and take
-    /// dirty bytes along.
+    /// Resolves a dead process's in-flight operations. Each may take effect, and an fsync may still fail and drop dirty pages.
     pub(super) fn end_operations(&mut self, node: usize) {
         let now = self.engine.now();
         let device = &self.hosts[node].device;
@@ -618,7 +616,7 @@ impl Cluster {
                 }
                 back.down_nanos
             }
-            // A supervisor starts it again, ever more slowly.
+            // A supervisor restarts it with exponential backoff.
             None => {
                 let backoff = u64::from(self.hosts[node].starts.min(BACKOFF_DOUBLINGS_MAX));
                 self.chance.within(50_000_000..=500_000_000) << backoff

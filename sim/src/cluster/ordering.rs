@@ -1,4 +1,4 @@
-//! What clients are asked for in the middle of a run: orders for operators, and rest for producers.
+//! Starts admin operations and audits during a run, and pauses producers.
 
 use super::{Cluster, inject::Effect};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Sends an operator on an errand; it counts when the operator is told that it is done.
+    /// Starts an admin client. The operation counts as effective once it succeeds.
     pub(super) fn order(&mut self, order: &Order) -> Effect {
         let Some((target, number, stream)) = self.employ(order.place()) else {
             return Effect::None;
@@ -22,9 +22,9 @@ impl Cluster {
         Effect::Later
     }
 
-    /// Has an operator delete a topic and create it anew.
+    /// Starts an admin client that deletes and recreates a topic.
     pub(super) fn recreate(&mut self, place: usize, pause_ms: u64) -> Effect {
-        // With one broker clients ask nobody for ids, and could not tell the two topics apart.
+        // With one broker, clients request no topic ids and could not distinguish the two topics.
         let nodes = self.hosts.len();
         let Some((target, number, stream)) = self.employ(place).filter(|_| nodes > 1) else {
             return Effect::None;
@@ -38,7 +38,6 @@ impl Cluster {
         Effect::Later
     }
 
-    /// Starts an audit of a partition.
     pub(crate) fn audit(&mut self, audit: Audit, place: usize, must_complete: bool) {
         if let Some((target, number, stream)) = self.employ(place) {
             let nodes = self.hosts.len();
@@ -66,12 +65,12 @@ impl Cluster {
         }
     }
 
-    /// Tells operators how the topics of the scenario are made.
+    /// Stores the scenario's topic definitions, for recreating topics.
     pub fn know_topics(&mut self, topics: Vec<TopicPlan>) {
         self.topics = topics;
     }
 
-    /// Finds a new operator for a partition, counted over again past the last one.
+    /// Allocates the target, number and random stream of a new admin client. The partition index wraps around.
     fn employ(&mut self, place: usize) -> Option<(Target, usize, Stream)> {
         let places = self.jury.ghost().places();
         let place = place.checked_rem(places.len())?;
@@ -82,7 +81,7 @@ impl Cluster {
         Some((target, self.orders, stream))
     }
 
-    /// Lets producers send nothing for a while.
+    /// Pauses all producers.
     pub(super) fn rest(&mut self, for_ms: u64) -> Effect {
         for client in 0..self.visitors.len() {
             self.tell(client, ClientInput::Rest(for_ms));

@@ -1,4 +1,4 @@
-//! Connections between nodes: those that a machine dials.
+//! Manages the connections that nodes open to each other.
 
 use seedlog_core::{broker::Input, ids::ConnectionId};
 
@@ -6,7 +6,7 @@ use super::{Cluster, Happening};
 use crate::network::{End, LinkId, Parcel, Side};
 
 impl Cluster {
-    /// Makes a connection to whoever has this address among its listeners.
+    /// Connects to the node that listens on this address.
     pub(super) fn dial(
         &mut self,
         node: usize,
@@ -52,7 +52,7 @@ impl Cluster {
         }
     }
 
-    /// Takes what arrives at the end that dialled.
+    /// Delivers a packet to the node that opened the connection.
     pub(super) fn deliver_dialled(&mut self, node: usize, link: LinkId, parcel: Parcel) {
         let Some(connection) = self.links_of_nodes.get(&link).copied() else {
             return;
@@ -77,7 +77,7 @@ impl Cluster {
         }
     }
 
-    /// A node closes a connection, whoever made it.
+    /// Closes an inbound or outbound connection.
     pub(super) fn hang_up(&mut self, node: usize, connection: ConnectionId) {
         let now = self.engine.now();
         let Some((link, side)) = self.link_of(node, connection) else {
@@ -101,7 +101,7 @@ impl Cluster {
         Some((*link, Side::Dialer))
     }
 
-    /// The process is gone, and with it what it knew of its connections.
+    /// Drops a dead process's outbound connections.
     pub(super) fn forget_dialled(&mut self, node: usize) {
         for (link, _) in std::mem::take(&mut self.hosts[node].dialled).into_values() {
             self.links_of_nodes.remove(&link);
@@ -135,7 +135,7 @@ mod tests {
         trace::Trace,
     };
 
-    /// What the callers of a run have seen, in order.
+    /// The test nodes' observations, in order.
     #[derive(Debug, Default)]
     struct Seen {
         answers: u64,
@@ -143,14 +143,13 @@ mod tests {
         refused: u64,
     }
 
-    /// Asks the other node one number after the other over a connection of its own, and answers who asks it. It dials anew
-    /// after each loss.
+    /// A test node that sends numbered requests to its peer and responds to the peer's. It reconnects after each disconnect.
     #[derive(Debug)]
     struct Caller {
         outputs: VecDeque<Output>,
         other: String,
         dials: u64,
-        /// The present connection, whether it is up, and the number asked last.
+        /// The current connection, whether it is established, and the last number sent.
         current: Option<(ConnectionId, bool, u64)>,
         again: Option<Instant>,
         answer_bytes: usize,
@@ -184,18 +183,18 @@ mod tests {
         fn handle(&mut self, now: Now, input: Input) {
             match input {
                 Input::Dialled { connection } => {
-                    let current = self.current.as_mut().expect("it was asked for");
+                    let current = self.current.as_mut().expect("it was requested");
                     assert_eq!((current.0, current.1), (connection, false));
                     current.1 = true;
                     self.ask();
                 }
                 Input::Frame { connection, bytes } if connection.is_dialled() => {
-                    let (current, _, number) = self.current.expect("it was asked for");
+                    let (current, _, number) = self.current.expect("it was requested");
                     assert_eq!(connection, current, "nothing comes of an older connection");
                     assert_eq!(
                         &bytes[..8],
                         number.to_be_bytes(),
-                        "answers keep their order"
+                        "responses keep their order"
                     );
                     self.seen.borrow_mut().answers += 1;
                     self.ask();
@@ -207,7 +206,7 @@ mod tests {
                     self.outputs.push_back(Output::Send { connection, frame });
                 }
                 Input::Closed { connection } if connection.is_dialled() => {
-                    let (current, was_up, _) = self.current.take().expect("it was asked for");
+                    let (current, was_up, _) = self.current.take().expect("it was requested");
                     assert_eq!(connection, current, "each connection ends once");
                     let mut seen = self.seen.borrow_mut();
                     seen.lost += u64::from(was_up);
@@ -250,7 +249,7 @@ mod tests {
         format!("node-{node}")
     }
 
-    /// Two nodes that call each other; `elsewhere` is whom the first one calls instead.
+    /// Two nodes that call each other; `elsewhere` overrides the first one's target.
     fn pair(
         seed: u64,
         elsewhere: Option<&str>,

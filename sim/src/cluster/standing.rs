@@ -1,4 +1,4 @@
-//! Faults that stay when all others end: the cluster gets on without the node that has them.
+//! Injects permanent faults, which outlast the heal: the cluster must continue without the affected node.
 
 use super::{Cluster, inject::Effect};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl Cluster {
-    /// Leaves a node dead, cut off one way, or behind a slow link. Only one of three at least, so that the others are a majority.
+    /// Leaves a node dead, partitioned one way, or on a slow link. Only one of at least three, so that the others are a majority.
     pub(super) fn leave(&mut self, fault: &Fault) -> Effect {
         let aimed = match fault {
             Fault::Aimed { at, fault } => {
@@ -46,7 +46,7 @@ impl Cluster {
     }
 }
 
-/// Returns the node that has a fault.
+/// Returns the node that a fault affects.
 fn concerned(fault: &Fault) -> Option<usize> {
     match fault {
         Fault::Cut { cut, .. } => match (cut.from, cut.to) {
@@ -57,7 +57,7 @@ fn concerned(fault: &Fault) -> Option<usize> {
     }
 }
 
-/// Returns the name under which a standing fault is counted.
+/// Returns the counter name of a permanent fault.
 pub(super) fn kind(fault: &Fault) -> &'static str {
     match fault {
         Fault::Aimed { fault, .. } => kind(fault),

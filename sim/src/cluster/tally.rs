@@ -1,4 +1,4 @@
-//! What happened in a run, in numbers.
+//! Counts the faults, requests and events of a run.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::disk::DiskTally;
 /// How often a kind of fault was planned, injected and had an effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FaultTally {
-    /// Its moment came.
+    /// Its trigger fired.
     pub fired: u64,
     /// It changed something.
     pub effective: u64,
@@ -15,7 +15,7 @@ pub struct FaultTally {
     pub refused: u64,
 }
 
-/// Numbers of a run.
+/// The counters of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Faults by kind.
@@ -28,24 +28,24 @@ pub struct Tally {
     pub storage_ops: u64,
     /// Produces acknowledged.
     pub acknowledged: u64,
-    /// Produces that were not, by error code.
+    /// Failed Produce requests, by error code.
     pub refusals: BTreeMap<i16, u64>,
     /// The topics of the scenario exist.
     pub topics_ready: bool,
-    /// How often a partition got another leader while writes were under way.
+    /// Leader changes with writes in flight.
     pub leader_changes: u64,
-    /// How often a partition got another leader, though nothing had been written since the one before.
+    /// Leader changes that ended an epoch without records.
     pub unwritten_epochs: u64,
     /// Broker starts.
     pub starts: u64,
-    /// What each node said last that gave up.
+    /// Each node's last fatal error message.
     pub last_words: BTreeMap<usize, String>,
     /// Broker events, by name.
     pub events: BTreeMap<&'static str, u64>,
 }
 
 impl Tally {
-    /// Returns how many faults had an effect, each counted once: what follows from another fault is left out.
+    /// Returns how many faults had an effect, excluding consequences of other faults.
     #[must_use]
     pub fn effective_faults(&self) -> u64 {
         let caused = |kind: &&str| !CONSEQUENCES.contains(kind);
@@ -76,7 +76,7 @@ impl Tally {
     }
 }
 
-/// What is counted beside the fault that it is a part of.
+/// Counters for the consequences of a fault that is itself counted.
 pub const CONSEQUENCES: &[&str] = &[
     CRASH_AT_OPERATION,
     ENTRY_LOST,
@@ -88,9 +88,9 @@ pub const CONSEQUENCES: &[&str] = &[
 ];
 /// A process or machine died at a chosen storage operation: before, within or after its effect.
 pub(super) const CRASH_AT_OPERATION: &str = "crash-at-op";
-/// A power loss undid a change of a folder's entries.
+/// A power loss undid a directory entry change.
 pub(super) const ENTRY_LOST: &str = "entry-lost";
-/// Producers rested, so that something else happens without a write.
+/// Producers paused, so that another fault hits an idle partition.
 const LULL: &str = "lull";
 /// A write reached the disk in part.
 const TORN_WRITE: &str = "torn-write";

@@ -1,4 +1,4 @@
-//! What nodes and clients say, in the words of checkers: a topic that is deleted and one that has its name since are two.
+//! Attributes probes, events and history entries to topic incarnations, so that checkers see a recreated topic as a new one.
 
 use seedlog_core::{
     event::Event,
@@ -9,7 +9,7 @@ use super::Cluster;
 use crate::{checker::Seen, history::Note, places};
 
 impl Cluster {
-    /// Gives what a node shows its places, and leaves out what belongs to topics that somebody asked to delete.
+    /// Fills in a probe's partition indexes, and drops topics whose deletion was requested.
     pub(super) fn place_probe(&mut self, node: usize) {
         let (probe, jury) = (&mut self.probe, &mut self.jury);
         probe.partitions.retain_mut(|partition| {
@@ -39,7 +39,7 @@ impl Cluster {
         });
     }
 
-    /// Tells checkers what a broker said, unless it is about a topic that somebody asked to delete.
+    /// Passes a broker event to the checkers, unless its topic's deletion was requested.
     pub(super) fn tell_event(&mut self, node: usize, event: &Event) {
         let moment = self.moment();
         if !self.jury.ghost().places().is_any_gone() {
@@ -61,7 +61,7 @@ impl Cluster {
         self.jury.see(moment, &Seen::Event { node, event });
     }
 
-    /// Gives a line of the history the place of the topic that it is about.
+    /// Sets a history entry's partition index from its topic id.
     pub(super) fn place_note(&mut self, topic_id: Uuid, note: &mut Note) {
         let Some(place) = note.place_mut() else {
             return;
@@ -73,7 +73,7 @@ impl Cluster {
     }
 }
 
-/// Returns the partition that an event is about, and its topic's id where the event tells it.
+/// Returns an event's partition, and its topic id if the event has one.
 fn subject(event: &mut Event) -> Option<(&mut TopicPartition, Option<Uuid>)> {
     match event {
         Event::PartitionChanged {

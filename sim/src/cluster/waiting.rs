@@ -1,4 +1,4 @@
-//! The fault plan as far as it is carried out: what waits for which moment.
+//! Tracks the planned faults that still wait for their triggers.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,6 @@ pub(super) struct Strike {
     pub(super) moment: Moment,
 }
 
-/// The plan of a run, as far as it is carried out.
 #[derive(Debug, Default)]
 pub(super) struct PlanRunner {
     pub(super) faults: Vec<Waiting>,
@@ -61,7 +60,6 @@ impl PlanRunner {
         self.faults.len() - 1
     }
 
-    /// Returns the faults that wait for a trigger.
     pub(super) fn waiting_for(&self, trigger: &Trigger) -> Vec<usize> {
         let all = self.faults.iter().enumerate();
         let waiting = all.filter(|(_, fault)| fault.planned.when == *trigger);
@@ -75,7 +73,7 @@ impl PlanRunner {
         })
     }
 
-    /// Counts a storage operation; returns the fault whose moment it is.
+    /// Counts a storage operation; returns the fault that it triggers.
     pub(super) fn storage(&mut self, node: usize, op: OpKind, path: &str) -> Option<Strike> {
         let mut strike = None;
         for (index, fault) in self.faults.iter_mut().enumerate() {
@@ -106,7 +104,7 @@ impl PlanRunner {
         strike
     }
 
-    /// Counts a decisive event; returns the faults that strike by it, and how many milliseconds after it.
+    /// Counts an event; returns the faults that it triggers, with their delays in milliseconds.
     pub(super) fn event(&mut self, node: usize, event: Decisive) -> Vec<(usize, u64)> {
         let mut due = Vec::new();
         for (index, fault) in self.faults.iter_mut().enumerate() {
@@ -143,7 +141,7 @@ impl PlanRunner {
     }
 }
 
-/// Whether a fault ends the process of this very node, whoever has a role by then.
+/// Whether a fault ends this node's process, regardless of roles.
 fn ends_node(fault: &Fault, node: usize) -> bool {
     let is_for_all = matches!(fault, Fault::PowerLossAll { .. });
     ends_process(fault) && (is_for_all || fault.node() == Some(node))

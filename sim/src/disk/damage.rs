@@ -1,4 +1,4 @@
-//! Damage at rest: what a disk does to bytes that were safe.
+//! Corrupts data at rest.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use serde::{Deserialize, Serialize};
 use super::{Disk, InodeId, field_bits};
 use crate::{plan::Glob, random::Stream};
 
-/// A way in which bytes at rest go bad.
+/// A kind of corruption at rest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Damage {
     /// One bit flips.
     FlipBit,
-    /// The file ends earlier than it should.
+    /// The file is truncated.
     Cut,
     /// The file reads as zeros from some position on.
     Zero,
@@ -25,7 +25,7 @@ pub enum Damage {
 }
 
 impl Damage {
-    /// Returns the kind, as it is counted.
+    /// Returns the counter name.
     #[must_use]
     pub const fn kind(self) -> &'static str {
         match self {
@@ -39,7 +39,7 @@ impl Damage {
     }
 }
 
-/// Where damage was done.
+/// The location of an injected corruption.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamageDone {
     /// The file.
@@ -49,8 +49,7 @@ pub struct DamageDone {
 }
 
 impl Disk {
-    /// Damages one file, drawn from those that match; `None` if none with bytes does. Only bytes that are on the disk go bad:
-    /// what is in the page cache alone is in memory.
+    /// Corrupts a random matching file; `None` if no non-empty file matches. Data that is only in the page cache is not affected.
     pub fn damage(
         &mut self,
         damage: Damage,
@@ -71,7 +70,7 @@ impl Disk {
         if candidates.is_empty() {
             return None;
         }
-        // Where much is written much goes wrong: half of the time the newest file of a folder, or the last part of a file.
+        // Half of the time, favour recent writes: the newest file of a directory, or the tail of a file.
         let among = if stream.one_in(2) {
             newest(&candidates)
         } else {
@@ -151,10 +150,10 @@ impl Disk {
     }
 }
 
-/// A file, and how many of its first bytes are on the disk.
+/// A file, and the length of its fsynced prefix.
 type Candidate = (String, InodeId, usize);
 
-/// Returns the last file of each folder, of each kind.
+/// Returns the last file of each kind in each directory.
 fn newest(files: &[Candidate]) -> Vec<Candidate> {
     let mut last = BTreeMap::new();
     for file in files {
@@ -166,7 +165,7 @@ fn newest(files: &[Candidate]) -> Vec<Candidate> {
     last.into_values().collect()
 }
 
-/// The last part of a file is one of so many.
+/// A file's tail is its length divided by this.
 const LAST_PART: usize = 8;
 
 #[cfg(test)]

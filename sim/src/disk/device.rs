@@ -1,4 +1,4 @@
-//! When a disk operation takes effect, when its completion arrives, and whether it fails.
+//! Schedules disk operations and their completions, and injects I/O errors.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,13 +20,13 @@ pub struct Latency {
     pub op: (u64, u64),
     /// Syncs.
     pub sync: (u64, u64),
-    /// How many operations in a thousand are slow …
+    /// The share of slow operations, per thousand.
     pub slow_permille: u32,
-    /// … and how much longer they take, at most.
+    /// The maximum extra delay of a slow operation.
     pub slow_nanos: u64,
     /// How many completions in a thousand arrive later than the effect.
     pub late_permille: u32,
-    /// After a failed sync the cache falls back to what the disk holds, instead of keeping what was not written.
+    /// Whether a failed fsync reverts the page cache to the disk's contents.
     pub reverts: bool,
 }
 
@@ -43,47 +43,47 @@ impl Default for Latency {
     }
 }
 
-/// A fault that waits in the device for the operations it concerns.
+/// An armed fault that hits matching operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DiskFault {
-    /// The next syncs of matching files fail, and what they should have written is gone.
+    /// The next fsyncs of matching files fail and drop their dirty pages.
     FailSync {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
     },
     /// The next writes to matching files fail.
     FailWrite {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
         /// No space, or an error of the device.
         kind: FaultKind,
-        /// Some first bytes are written before the error.
+        /// Whether a prefix is written before the error.
         short: bool,
     },
     /// The next reads of matching files fail.
     FailRead {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
     },
     /// The next write to a matching file is acknowledged and goes nowhere.
     LoseWrite {
-        /// Which files.
+        /// The files to match.
         file: Glob,
     },
     /// Syncs succeed without doing anything.
     Lie {
-        /// Until when.
+        /// When the fault ends.
         until: SimTime,
     },
     /// Operations, or only syncs, take effect no earlier than `until`.
     Stall {
-        /// Until when.
+        /// When the stall ends.
         until: SimTime,
         /// Whether only syncs stall.
         syncs_only: bool,
@@ -97,7 +97,7 @@ pub struct DiskTally {
     pub failed_syncs: u64,
     /// Writes failed.
     pub failed_writes: u64,
-    /// Times that the disk was full and a write found it so.
+    /// Disk-full faults that failed a write.
     pub full: u64,
     /// Reads failed.
     pub failed_reads: u64,
@@ -123,7 +123,7 @@ pub struct InFlight {
     done_at: SimTime,
 }
 
-/// What became of an operation that the device was told to go on with.
+/// The result of advancing an operation.
 #[derive(Clone, Debug)]
 pub enum DeviceEvent {
     /// It is complete.
@@ -147,7 +147,7 @@ pub struct Device {
     lanes: BTreeMap<FileId, Lane>,
     names: BTreeMap<FileId, FilePath>,
     armed: VecDeque<Armed>,
-    /// A write found the disk full since its room was limited.
+    /// A write has failed since the free space was limited.
     found_full: bool,
     /// The operations that an injected fault failed, until their process sees the error.
     injected: Vec<(OpId, (OpKind, String))>,
@@ -156,7 +156,6 @@ pub struct Device {
     tally: DiskTally,
 }
 
-/// A fault that waits for its operations.
 #[derive(Clone, Debug)]
 struct Armed {
     fault: DiskFault,
@@ -230,7 +229,7 @@ impl Device {
         (self.next_ticket, effect)
     }
 
-    /// Goes on with an operation whose time has come.
+    /// Advances an operation that is due.
     pub fn go_on(&mut self, now: SimTime, ticket: u64) -> DeviceEvent {
         let Some(mut flight) = self.in_flight.remove(&ticket) else {
             return DeviceEvent::Gone;
@@ -251,7 +250,7 @@ impl Device {
         })
     }
 
-    /// Lets only the first bytes of a write take effect, as its process dies; other operations take none.
+    /// Applies only a prefix of a write, as if its process died. Other operations have no effect.
     pub fn tear(&mut self, ticket: u64, permille: u32) {
         if let Some(flight) = self.in_flight.remove(&ticket)
             && let FileOp::Write { data, .. } = &flight.op
@@ -298,7 +297,7 @@ impl Device {
         self.disk.lose_power(survival, &mut self.stream)
     }
 
-    /// Lets a fault wait for its operations.
+    /// Arms a fault for matching operations.
     pub fn arm(&mut self, fault: DiskFault) {
         self.armed.push_back(Armed { fault, hit: false });
     }
@@ -307,14 +306,14 @@ impl Device {
         self.lies_until = until;
     }
 
-    /// Limits how many more bytes the disk has room for.
+    /// Limits the disk's free space.
     pub fn limit_room(&mut self, room: Option<u64>) {
         self.found_full = false;
         let used = self.disk.used();
         self.disk.limit(room.map(|room| used.saturating_add(room)));
     }
 
-    /// Whether an operation under way is a sync.
+    /// Whether an in-flight operation is an fsync.
     #[must_use]
     pub fn is_sync(&self, ticket: u64) -> bool {
         self.in_flight
@@ -329,7 +328,7 @@ impl Device {
         self.latency.reverts && self.armed.iter().any(fails)
     }
 
-    /// Ends every fault that still waits.
+    /// Disarms all faults.
     pub fn heal(&mut self) {
         self.armed.clear();
         self.outage.heal();
@@ -344,13 +343,13 @@ impl Device {
         self.disk.revert_on_failed_sync(self.latency.reverts);
     }
 
-    /// Returns what faults did so far.
+    /// Returns the fault counters.
     #[must_use]
     pub const fn tally(&self) -> DiskTally {
         self.tally
     }
 
-    /// Returns what an operation concerns: its kind and a path.
+    /// Returns an operation's kind and path.
     #[must_use]
     pub fn describe(&self, op: &FileOp) -> (OpKind, String) {
         let named = |file: &FileId| {

@@ -1,13 +1,13 @@
-//! The contents of one file: what the page cache shows, and for each unsynced sector what the disk may hold instead.
+//! Models one file: its contents in the page cache, and the versions of each unsynced sector that the disk may hold.
 
 use std::{collections::BTreeMap, ops::Range};
 
 use crate::random::Stream;
 
-/// The unit that a disk writes whole or not at all.
+/// The unit of atomic disk writes.
 pub(super) const SECTOR: usize = 512;
 
-/// One file's bytes. The cache is kept whole; the disk's side is kept as undo versions of unsynced sectors only.
+/// One file's cached bytes, with undo versions of its unsynced sectors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     cache: Vec<u8>,
@@ -30,7 +30,7 @@ struct Version {
 struct Length {
     seq: u64,
     before: usize,
-    /// A cut: whether it happened on disk decides about all sectors beyond it.
+    /// A truncation. Whether it reached the disk affects all sectors beyond it.
     cut: bool,
     dropped: bool,
 }
@@ -59,7 +59,6 @@ impl Content {
         self.cache.len()
     }
 
-    /// Whether a power loss could change anything.
     pub(super) fn is_synced(&self) -> bool {
         self.versions.is_empty() && self.lengths.is_empty()
     }
@@ -90,7 +89,7 @@ impl Content {
         }
     }
 
-    /// Cuts, or extends with zeros.
+    /// Truncates, or extends with zeros.
     pub(super) fn truncate(&mut self, seq: u64, len: usize) {
         let old = self.cache.len();
         if len == old {
@@ -101,7 +100,7 @@ impl Content {
         self.cache.resize(len, 0);
     }
 
-    /// Makes durable what changed up to `mark`, but not what a failed sync dropped before.
+    /// Makes the changes up to a sequence number durable, except those that a failed fsync dropped.
     pub(super) fn sync(&mut self, mark: u64) {
         let all = self.last_seq() <= mark;
         if all && !self.has_dropped() {
@@ -174,7 +173,7 @@ impl Content {
         prefix
     }
 
-    /// Loses what was not synced, as `survival` says. Returns whether anything visible was lost.
+    /// Drops unsynced changes according to `survival`. Returns whether anything visible was lost.
     pub(super) fn lose_power(&mut self, survival: Survival, stream: &mut Stream) -> bool {
         if self.is_synced() {
             return false;
@@ -207,14 +206,14 @@ impl Content {
         self.cache != before
     }
 
-    /// Damages bytes at rest: what was there is gone in the cache and on disk.
+    /// Flips a bit both in the page cache and on disk.
     pub(super) fn flip_bit(&mut self, at: usize, bit: u8) {
         if let Some(byte) = self.cache.get_mut(at) {
             *byte ^= 1 << (bit & 7);
         }
     }
 
-    /// Cuts or zeroes bytes at rest.
+    /// Truncates or zeroes data at rest.
     pub(super) fn damage(&mut self, at: usize, zero: bool) {
         self.versions.clear();
         self.lengths.clear();
@@ -307,7 +306,7 @@ impl Content {
         let versions = std::mem::take(&mut self.versions);
         for (sector, versions) in &versions {
             let start = sector * SECTOR;
-            // Cuts are metadata and reach the disk in order: the last one there is a floor, the next one a ceiling.
+            // Truncations are metadata and reach the disk in order: the last durable one is a floor, the next one a ceiling.
             let mut floor = 0;
             let mut ceiling = versions
                 .iter()

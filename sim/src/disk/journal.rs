@@ -1,4 +1,4 @@
-//! Reads the broker's journal, to tell which batches it makes durable. It shares no code with the broker.
+//! Reads the broker's journal to determine which batches it makes durable. It shares no code with the broker.
 //!
 //! A batch is durable once an fsync covers a record that holds it. When a fault takes such batches from a segment, checkers see
 //! the segment as a replay would leave it, for as long as the header on the disk keeps their records live.

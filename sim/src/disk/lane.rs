@@ -9,13 +9,13 @@ use crate::time::SimTime;
 pub(super) struct Lane {
     effect: SimTime,
     done: SimTime,
-    /// The last byte that was asked for by a read, and when all reads are complete.
+    /// The highest position that a read has requested, and when all reads complete.
     read_end: u64,
     reads_done: SimTime,
 }
 
 impl Lane {
-    /// Finds a place for the next operation; returns when it takes effect and when it completes.
+    /// Schedules the next operation; returns when it takes effect and when it completes.
     pub(super) fn place(
         &mut self,
         op: &FileOp,
@@ -23,7 +23,7 @@ impl Lane {
         done: SimTime,
     ) -> (SimTime, SimTime) {
         let mut effect = effect.max(self.effect);
-        // A read holds up only what would change its bytes.
+        // A read blocks only operations that would change its bytes.
         let is_free = match op {
             FileOp::Read { .. } => true,
             FileOp::Write { at, .. } => *at >= self.read_end,

@@ -1,6 +1,6 @@
-//! What the model disk knows about log files: each batch, when it was written, and since when it is durable.
+//! Records when each batch in a segment was written and when it became durable.
 //!
-//! The broker never sees this. It is the truth against which its promises are measured.
+//! The broker never sees this. Checkers use it as the ground truth for durability.
 
 use std::{
     borrow::Cow,
@@ -47,14 +47,13 @@ pub(super) struct Ledger {
 pub(super) type Patches = BTreeMap<InodeId, Vec<(usize, Vec<u8>)>>;
 
 impl Ledger {
-    /// Whether a file name is a log segment's.
     pub(super) fn is_log(name: &str) -> bool {
         name.strip_suffix(".log")
             .is_some_and(|stem| stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit()))
     }
 
-    /// Notes that a log file changed from position `from` on. A batch whose bytes are the same as before keeps its stamps: a
-    /// power loss brings back either what was written or what was there, and that is the same.
+    /// Rescans a segment from position `from`. An unchanged batch keeps its write and fsync steps, since a power loss leaves the
+    /// same bytes either way.
     pub(super) fn changed(&mut self, tree: &Tree, id: InodeId, from: usize, step: u64) {
         if tree.file(id).is_none() {
             return;
@@ -80,7 +79,7 @@ impl Ledger {
         }
     }
 
-    /// Stamps what became durable in a file by a sync of it or of a folder above it.
+    /// Stamps the batches made durable by an fsync of the file or of an ancestor directory.
     pub(super) fn synced(&mut self, tree: &Tree, id: InodeId, step: u64) {
         let marks = self
             .files
@@ -151,7 +150,7 @@ impl Ledger {
         }
     }
 
-    /// Compares with what a power loss left: what is still there is durable now.
+    /// Stamps the batches that survived a power loss as durable.
     pub(super) fn settle(&mut self, tree: &Tree, step: u64) {
         self.files.retain(|id, _| tree.inode(*id).is_some());
         for (id, marks) in &mut self.files {
@@ -166,7 +165,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets the batches that damage at rest took.
+    /// Drops the batches that corruption destroyed.
     pub(super) fn settle_damage(&mut self, tree: &Tree, id: InodeId) {
         if tree.inode(id).is_none() {
             self.files.remove(&id);
@@ -183,7 +182,6 @@ impl Ledger {
         }
     }
 
-    /// Returns the batches of a file.
     pub(super) fn marks(&self, id: InodeId) -> &[BatchMark] {
         self.files.get(&id).map_or(&[], Vec::as_slice)
     }

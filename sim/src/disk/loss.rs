@@ -1,6 +1,6 @@
 //! The outcome of a power loss.
 
-/// What a power loss took.
+/// The changes that a power loss undid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
     /// Files whose visible bytes changed.

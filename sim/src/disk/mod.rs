@@ -42,7 +42,7 @@ use file::Content;
 use ledger::Ledger;
 use tree::{Body, Tree};
 
-/// Files and folders of one node, cache and durable state.
+/// One node's files and directories, in the page cache and on disk.
 #[derive(Clone, Debug)]
 pub struct Disk {
     tree: Tree,
@@ -51,7 +51,7 @@ pub struct Disk {
     /// Counts everything that took effect or completed; orders changes, completions and syncs.
     step: u64,
     capacity: Option<u64>,
-    /// After a failed sync the cache shows what the disk holds.
+    /// A failed fsync reverts the page cache to the disk's contents.
     reverts: bool,
     /// Files whose last fsync lied.
     unwritten: BTreeSet<InodeId>,
@@ -59,7 +59,7 @@ pub struct Disk {
     unsynced_records: Vec<usize>,
 }
 
-/// What a sync promised to cover when it was submitted.
+/// The changes that an fsync must cover, fixed at its submission.
 #[derive(Clone, Debug)]
 pub(super) struct SyncScope {
     files: Vec<(InodeId, u64)>,
@@ -83,7 +83,7 @@ impl Disk {
         }
     }
 
-    /// Lets the cache fall back to what the disk holds when a sync fails, instead of keeping what was not written.
+    /// Sets whether a failed fsync reverts the page cache to the disk's contents.
     pub const fn revert_on_failed_sync(&mut self, reverts: bool) {
         self.reverts = reverts;
     }
@@ -122,7 +122,7 @@ impl Disk {
         self.tree.walk()
     }
 
-    /// Returns a file's bytes and how many of its first are on disk, entries included.
+    /// Returns a file's bytes and the length of its durable prefix, which requires durable directory entries.
     #[must_use]
     pub fn content(&self, id: InodeId) -> Option<(&[u8], usize)> {
         let content = self.tree.file(id)?;
@@ -147,7 +147,7 @@ impl Disk {
         self.tree.forget_handles(self.step);
     }
 
-    /// The machine died: what no sync covered is lost as `survival` says.
+    /// Simulates a power loss: drops unsynced changes according to `survival`.
     pub fn lose_power(&mut self, survival: Survival, stream: &mut Stream) -> Loss {
         self.handles.clear();
         let mut loss = Loss {
@@ -181,7 +181,7 @@ impl Disk {
         self.handles.get(&file).copied()
     }
 
-    /// Notes that the completion of an operation was handed out.
+    /// Records that an operation's completion was delivered.
     pub(super) fn complete(&mut self, effect: u64, inode: Option<InodeId>) {
         self.step += 1;
         self.tree.complete(effect, self.step);
@@ -190,7 +190,6 @@ impl Disk {
         }
     }
 
-    /// Fixes what a sync must cover, at its submission.
     pub(super) fn sync_scope(&mut self, files: &[FileId], dirs: &[FilePath]) -> SyncScope {
         self.step += 1;
         let files = files.iter().filter_map(|file| {
@@ -204,7 +203,7 @@ impl Disk {
         }
     }
 
-    /// Makes durable exactly what a sync must cover, or all that is there now.
+    /// Makes exactly `scope` durable or, with `everything`, its later changes too.
     pub(super) fn sync(&mut self, scope: &SyncScope, everything: bool) {
         self.step += 1;
         let mut touched: Vec<InodeId> = scope.files.iter().map(|(id, _)| *id).collect();
@@ -486,5 +485,5 @@ fn wide(len: usize) -> u64 {
     u64::try_from(len).unwrap_or(u64::MAX)
 }
 
-/// A model disk keeps files in memory; a write beyond this is refused as a full disk.
+/// Files live in memory, so a write beyond this size fails as on a full disk.
 const FILE_MAX: usize = 256 << 20;

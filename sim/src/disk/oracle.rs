@@ -104,17 +104,17 @@ pub(crate) fn recoverable(disk: &Disk, directory: &str, deletable: Range<i64>) -
     )
 }
 
-/// One past the last offset before which all records of a log are in the page cache, and durable.
+/// The end offsets of a log's written prefix and fsynced prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SafeEnds {
-    /// In the page cache.
+    /// The end of the records in the page cache.
     pub written: i64,
-    /// Durable.
+    /// The end of the fsynced records.
     pub durable: i64,
 }
 
 impl SafeEnds {
-    /// Returns the end that a flush rule wants.
+    /// Returns the end offset that counts under a flush policy.
     #[must_use]
     pub const fn by(self, durable: bool) -> i64 {
         if durable { self.durable } else { self.written }
@@ -135,7 +135,7 @@ pub fn safe_ends(disk: &Disk, directory: &str) -> SafeEnds {
         if !is_durable {
             continue;
         }
-        // What is durable of a file is its front.
+        // A file's durable batches are a prefix.
         is_durable = last.durable.is_some();
         let durable = if is_durable {
             marks.len()

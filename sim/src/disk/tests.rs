@@ -1,4 +1,4 @@
-//! What the model disk promises, and that it breaks all it may break.
+//! Tests that the model disk keeps its guarantees and exercises every permitted failure.
 
 use std::collections::BTreeSet;
 
@@ -334,9 +334,9 @@ fn ledger_knows_since_when_a_batch_is_durable() {
         bench.device.disk.batches(id)[0].durable
     };
     bench.sync(&[1], &[]).unwrap();
-    assert_eq!(durable(&bench), None, "its folder's entry is missing");
+    assert_eq!(durable(&bench), None, "its directory's entry is missing");
     bench.sync(&[], &[folder]).unwrap();
-    assert_eq!(durable(&bench), None, "the folder's own entry is missing");
+    assert_eq!(durable(&bench), None, "the directory's own entry is missing");
     bench.sync(&[], &[root()]).unwrap();
     assert!(durable(&bench).is_some());
     let damaged = bench.device.disk.damage(

@@ -1,4 +1,4 @@
-//! Files and folders of one disk, and the entry changes that a power loss may still undo.
+//! Models a disk's directory tree, and the entry changes that a power loss may still undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use seedlog_core::storage::{FilePath, LogDirId};
 use super::file::{Content, Survival};
 use crate::random::Stream;
 
-/// A file or folder, whatever its names.
+/// Identifies a file or directory across renames.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct InodeId(pub(super) u32);
 
@@ -18,7 +18,7 @@ pub(super) struct Inode {
     pub(super) parent: Option<(InodeId, String)>,
     /// How many open file ids name it.
     pub(super) handles: u32,
-    /// Highest change whose completion was handed out.
+    /// The last change whose completion was delivered.
     pub(super) completed: u64,
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Body {
     Dir(BTreeMap<String, InodeId>),
 }
 
-/// One change of folder entries that happens whole or not at all.
+/// An atomic change of directory entries.
 #[derive(Clone, Debug)]
 struct Edit {
     seq: u64,
@@ -43,7 +43,6 @@ struct EditItem {
     before: Option<InodeId>,
 }
 
-/// The folder structure.
 #[derive(Clone, Debug)]
 pub(super) struct Tree {
     inodes: BTreeMap<InodeId, Inode>,
@@ -100,7 +99,6 @@ impl Tree {
         }
     }
 
-    /// Finds what a path names.
     pub(super) fn resolve(&self, path: &FilePath) -> Option<InodeId> {
         let mut at = root(path.log_dir());
         self.inodes.get(&at)?;
@@ -110,7 +108,7 @@ impl Tree {
         Some(at)
     }
 
-    /// Finds a folder by its path, in each log directory that has it.
+    /// Resolves a directory path in each log directory that has it.
     pub(super) fn folders(
         &self,
         path: &str,
@@ -124,7 +122,6 @@ impl Tree {
         })
     }
 
-    /// Makes a new inode and links it.
     pub(super) fn create(&mut self, seq: u64, dir: InodeId, name: &str, body: Body) -> InodeId {
         let id = InodeId(self.next);
         self.next += 1;
@@ -134,7 +131,6 @@ impl Tree {
         id
     }
 
-    /// Removes an entry.
     pub(super) fn unlink(&mut self, seq: u64, dir: InodeId, name: &str) {
         let item = self.link(dir, name, None);
         self.push_edit(seq, vec![item]);
@@ -193,7 +189,7 @@ impl Tree {
         before
     }
 
-    /// Notes that the completion of the changes of operation `seq` was handed out, as the `completed`-th step.
+    /// Records that the completion of operation `seq` was delivered at step `completed`.
     pub(super) fn complete(&mut self, seq: u64, completed: u64) {
         for edit in self.edits.iter_mut().rev() {
             if edit.seq == seq {
@@ -204,7 +200,7 @@ impl Tree {
         }
     }
 
-    /// Makes durable the entries of a folder that completed before step `submitted`, or all of them.
+    /// Makes a directory's entry changes durable: those that completed before step `submitted`, or all.
     pub(super) fn sync_dir(&mut self, dir: InodeId, submitted: Option<u64>) {
         let mut durable = BTreeSet::new();
         for edit in self.edits.iter_mut().rev() {
@@ -229,12 +225,11 @@ impl Tree {
         }
     }
 
-    /// Whether a power loss could change any entry.
     pub(super) fn entries_are_synced(&self) -> bool {
         self.edits.is_empty()
     }
 
-    /// Whether the present name of an inode, and of every folder above it, is on disk.
+    /// Whether the entries of an inode and of all its ancestors are durable.
     pub(super) fn is_linked_durably(&self, id: InodeId) -> bool {
         let mut at = id;
         while let Some((dir, name)) = self.inodes.get(&at).and_then(|inode| inode.parent.as_ref()) {
@@ -251,7 +246,7 @@ impl Tree {
         is_root(at, &self.inodes)
     }
 
-    /// Undoes unsynced entry changes as `survival` says. Returns how many were undone.
+    /// Undoes unsynced entry changes according to `survival`. Returns how many were undone.
     pub(super) fn lose_edits(&mut self, survival: Survival, stream: &mut Stream) -> usize {
         let edits = std::mem::take(&mut self.edits);
         let prefix = stream.index(edits.len() + 1);
@@ -281,7 +276,7 @@ impl Tree {
         undone.len()
     }
 
-    /// The process died at `step`: open ids are gone, and what it did is the past that any later sync covers.
+    /// Closes the files of a process that died at `step`. Any later fsync covers its changes.
     pub(super) fn forget_handles(&mut self, step: u64) {
         for inode in self.inodes.values_mut() {
             inode.handles = 0;
@@ -306,7 +301,7 @@ impl Tree {
         }
     }
 
-    /// Forgets which entry changes are unsynced: what the disk shows is what it holds.
+    /// Treats all current entries as durable.
     pub(super) fn settle(&mut self) {
         self.edits.clear();
         for inode in self.inodes.values_mut() {
@@ -316,7 +311,7 @@ impl Tree {
         self.sweep();
     }
 
-    /// Frees inodes that nothing can name any more.
+    /// Frees unreachable inodes.
     pub(super) fn sweep(&mut self) {
         let kept: BTreeSet<InodeId> = self
             .edits
@@ -346,7 +341,7 @@ impl Tree {
         self.unfreed = self.relinked.len();
     }
 
-    /// Returns all files that have a name, with their folder's name and their own, in order of path.
+    /// Returns all linked files with their paths, sorted by path.
     pub(super) fn walk(&self) -> Vec<(String, InodeId)> {
         let mut found = Vec::new();
         for (id, inode) in &self.inodes {
@@ -422,5 +417,5 @@ pub(super) const fn root(dir: LogDirId) -> InodeId {
     InodeId(dir.0 as u32)
 }
 
-/// Ids below are roots of log directories. A folder lost with its entry is never one of them.
+/// Lower ids are the roots of log directories, which distinguishes them from unlinked directories.
 const ROOTS: u32 = 1 << 16;

@@ -1,4 +1,4 @@
-//! What checkers ask about copies and leaders.
+//! The reference model's queries about replicas and leaders.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{Committed, Copy, Ghost, InSync};
 use crate::{history::Place, time::SimTime};
 
 impl Ghost {
-    /// Returns what is committed of a partition with several copies, in order.
+    /// Returns the committed batches of a replicated partition, in order.
     #[must_use]
     pub fn committed(&self, place: Place) -> &[Committed] {
         self.known[place.0].copies.committed()
@@ -20,13 +20,13 @@ impl Ghost {
         self.known[place.0].copies.covering(offset)
     }
 
-    /// Returns one past the last committed offset of a partition with several copies.
+    /// Returns the committed end offset of a replicated partition.
     #[must_use]
     pub fn committed_end(&self, place: Place) -> i64 {
         self.known[place.0].copies.end()
     }
 
-    /// Returns one past the last offset that was committed under the leader of an epoch or an earlier one: what that leader has for sure.
+    /// Returns the end offset committed in `epoch` or earlier, which that epoch's leader must have.
     #[must_use]
     pub fn committed_under(&self, place: Place, epoch: Epoch) -> i64 {
         self.known[place.0].copies.end_under(epoch)
@@ -38,15 +38,14 @@ impl Ghost {
         self.known[place.0].copies.leadership(node, at)
     }
 
-    /// Returns whether a leader of an epoch speaks for itself alone: another one was elected since though it may miss what is committed,
-    /// and this one has not heard of that.
+    /// Returns whether an unclean election has superseded the leader of `epoch`.
     #[must_use]
     pub fn is_overtaken(&self, place: Place, epoch: Epoch) -> bool {
         let since = self.known[place.0].copies.since();
         since.is_some_and(|elected| epoch < elected)
     }
 
-    /// Returns a node's place in the cluster.
+    /// Returns a node's index.
     #[must_use]
     pub fn node(&self, id: NodeId) -> Option<usize> {
         self.nodes.iter().position(|known| *known == id)
@@ -56,7 +55,7 @@ impl Ghost {
         ids.iter().filter_map(|id| self.node(*id)).collect()
     }
 
-    /// Returns whether a node takes no part to the end of the run.
+    /// Returns whether a permanent fault excludes a node for the rest of the run.
     #[must_use]
     pub fn is_left_behind(&self, node: usize) -> bool {
         self.left_behind.contains(&node)
@@ -99,7 +98,7 @@ impl Ghost {
         self.nodes.len()
     }
 
-    /// Returns how many nodes reported their copies of a partition as offline.
+    /// Returns how many replicas of a partition were reported offline.
     #[must_use]
     pub fn offline_copies(&self, place: Place) -> usize {
         self.known[place.0].offline.len()
@@ -117,13 +116,13 @@ impl Ghost {
         node < self.voters
     }
 
-    /// Returns whether a node bears the id of another one.
+    /// Returns whether a node duplicates another node's id.
     #[must_use]
     pub fn is_double(&self, node: usize) -> bool {
         self.nodes.get(node).and_then(|id| self.node(*id)) != Some(node)
     }
 
-    /// Returns all copies of a partition, as they were seen last.
+    /// Returns the last observed state of each replica, by node index.
     #[must_use]
     pub fn copies(&self, place: Place) -> &BTreeMap<usize, Copy> {
         self.known[place.0].copies.copies()
@@ -133,20 +132,20 @@ impl Ghost {
         self.copies(place).get(&node)
     }
 
-    /// Returns one past the last record of a copy.
+    /// Returns a replica's log end offset.
     #[must_use]
     pub fn log_end(&self, node: usize, place: Place) -> Option<i64> {
         self.copy(node, place).map(|copy| copy.end)
     }
 
-    /// Returns whether all in-sync replicas surely count only what is flushed.
+    /// Returns whether all ISR members are known to acknowledge only fsynced records.
     #[must_use]
     pub fn counts_flushed(&self, place: Place) -> bool {
         self.known[place.0].counts_flushed()
     }
 
-    /// Returns up to where a copy is where the rule wants it that the in-sync replicas of a leader epoch follow. Which one that was is not
-    /// known once the epoch is over: that the copy was written is all that is wanted then.
+    /// Returns the offset up to which a replica meets the flush policy of a leader epoch. The policy of a past epoch is unknown,
+    /// so written records suffice there.
     #[must_use]
     pub fn safe_end(&self, node: usize, place: Place, epoch: Epoch) -> Option<i64> {
         let is_over = self
@@ -157,38 +156,37 @@ impl Ghost {
             .map(|copy| copy.safe.by(durable).max(self.start(place)))
     }
 
-    /// Returns up to where a copy holds what is committed.
+    /// Returns the offset up to which a replica holds the committed log.
     #[must_use]
     pub fn holds(&self, node: usize, place: Place) -> i64 {
         self.copy(node, place).map_or(0, |copy| copy.holds)
     }
 
-    /// Returns the first offset that a copy lost and did not get again.
+    /// Returns the first offset that a replica lost and has not fetched again.
     #[must_use]
     pub fn gap(&self, node: usize, place: Place) -> Option<i64> {
         self.known[place.0].losses.gap(node)
     }
 
-    /// Returns whether a copy lost something and did not get it again.
+    /// Returns whether a replica lost records and has not fetched them again.
     #[must_use]
     pub fn has_gap(&self, node: usize, place: Place) -> bool {
         self.gap(node, place).is_some()
     }
 
-    /// Returns the in-sync replicas that the controller has committed, as far as any node has heard.
+    /// Returns the latest committed ISR that any node knows.
     #[must_use]
     pub fn isr(&self, place: Place) -> Option<&InSync> {
         self.known[place.0].copies.isr()
     }
 
-    /// Returns who was in sync last under the leader of an epoch, as the quorum has agreed: those whom the controller could elect when it
-    /// deposed that leader.
+    /// Returns the last committed ISR of a leader epoch: the candidates to succeed its leader.
     #[must_use]
     pub fn isr_under(&self, place: Place, epoch: Epoch) -> Option<&InSync> {
         self.known[place.0].copies.isr_under(epoch)
     }
 
-    /// Returns the newest leader epoch that the quorum has agreed on, as far as any node has heard.
+    /// Returns the latest committed leader epoch that any node knows.
     #[must_use]
     pub fn agreed_epoch(&self, place: Place) -> Option<Epoch> {
         self.known[place.0].copies.agreed_epoch()
@@ -206,19 +204,19 @@ impl Ghost {
         self.known[place.0].copies.batches.has(digest)
     }
 
-    /// Returns by what two copies of a partition differ though they should not.
+    /// Describes an illegal difference between two replicas, if there is one.
     #[must_use]
     pub fn mismatch(&self, place: Place) -> Option<&str> {
         self.known[place.0].copies.batches.mismatch()
     }
 
-    /// Returns who leads a partition in its newest epoch.
+    /// Returns the leader of a partition's latest epoch.
     #[must_use]
     pub fn leader(&self, place: Place) -> Option<usize> {
         self.known[place.0].copies.leader()
     }
 
-    /// Returns in how many epochs partitions had a leader, all together.
+    /// Returns the number of epochs that had a leader, over all partitions.
     #[must_use]
     pub fn leaderships(&self) -> usize {
         self.known

@@ -1,4 +1,4 @@
-//! All batches of a partition that were ever seen on a disk, by epoch and offset, whoever cut them off since.
+//! Records every batch of a partition ever seen on a disk, by epoch and offset, including truncated ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,14 +8,13 @@ use crate::{
     disk::{BatchMark, Disk},
 };
 
-/// See the module.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Batches {
     known: BTreeMap<(i64, i32), Known>,
     digests: BTreeSet<u64>,
     /// The digests of the batches that each node appended.
     appended: BTreeSet<(usize, u64)>,
-    /// Up to where each disk was looked at.
+    /// The offset up to which each disk was scanned.
     looked: BTreeMap<usize, i64>,
     mismatch: Option<String>,
 }
@@ -29,8 +28,8 @@ struct Known {
 }
 
 impl Batches {
-    /// Looks at what is new on a disk whose log is written up to `end`. Nobody can read a batch above that, and a failed write takes
-    /// it back. A corrupt log's offsets and epochs are not the broker's doing.
+    /// Scans a disk's new batches up to the written offset `end`. Later batches are unreadable, and a failed write rolls them
+    /// back. The broker is not responsible for a corrupt log's offsets and epochs.
     pub(super) fn see(
         &mut self,
         node: usize,
@@ -40,7 +39,7 @@ impl Batches {
         is_corrupt: bool,
     ) {
         let from = self.looked.get(&node).copied().unwrap_or_default().min(end);
-        // One batch more, to know what is before the first new one.
+        // Include the predecessor of the first new batch.
         let marks = marks_from(disk, folder, from.saturating_sub(1));
         let mut before: Option<&BatchMark> = None;
         for mark in &marks {
@@ -51,7 +50,7 @@ impl Batches {
             }
             before = Some(mark);
         }
-        // What has its offsets may still be on its way to the disk, and what follows it in another file may be there first.
+        // A batch's write may still be in flight when a later batch has already reached the next segment.
         let gap = marks
             .windows(2)
             .find(|pair| pair[0].last + 1 != pair[1].base);
@@ -88,7 +87,7 @@ impl Batches {
         }
     }
 
-    /// A disk changed without its broker: it is looked at anew.
+    /// Forces a rescan of a disk that a fault changed.
     pub(super) fn forget(&mut self, node: usize) {
         self.looked.remove(&node);
     }
@@ -102,7 +101,6 @@ impl Batches {
         self.appended.contains(&(node, digest))
     }
 
-    /// Whether a batch was ever seen.
     pub(super) fn has(&self, digest: u64) -> bool {
         self.digests.contains(&digest)
     }

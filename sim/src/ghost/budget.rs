@@ -1,4 +1,4 @@
-//! Where a run and its partitions stand against the fault budget.
+//! Tracks whether a run and its partitions are within the fault budget.
 
 use super::Ghost;
 use crate::{history::Place, time::SimTime};

@@ -1,11 +1,10 @@
-//! What becomes of processes and disks, and what is lost with them.
+//! Applies process and disk failures to the reference model, and records the resulting data loss.
 
 use std::collections::BTreeSet;
 
 use super::{Ghost, LogView, holders::Since, safe_ends, view};
 use crate::{checker::NodeChange, disk::Disk, history::Place, marks, places, time::SimTime};
 
-/// The file that says that a broker stopped in good order.
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 impl Ghost {
@@ -41,7 +40,7 @@ impl Ghost {
             }
             NodeChange::Restored { before } => {
                 for (place, from) in self.lose(at, node, before, disk, false) {
-                    // The copy may end below what retention had left.
+                    // The replica may end below the log start offset.
                     let end = safe_ends(disk, &self.places.folder(place)).written;
                     let known = &mut self.known[place.0];
                     let from = if end > 0 { from.min(end) } else { from };
@@ -56,8 +55,8 @@ impl Ghost {
                 replicated.for_each(|known| known.lose(at, node, (0, i64::MAX), true));
             }
             NodeChange::Started => self.started(node, disk),
-            // Until it hears of the failed sync a process writes on behind the hole that it left, and so does what it writes
-            // go: the loss reaches to the end of that process.
+            // A process appends after the hole until it sees the failed fsync. Those writes are lost too, up to the end of the
+            // process.
             NodeChange::Crashed
             | NodeChange::Stopped
             | NodeChange::StopOverdue
@@ -95,7 +94,7 @@ impl Ghost {
         }
     }
 
-    /// All that a disk had is gone; what is written later is not.
+    /// Records the loss of a disk's current contents. Later writes are unaffected.
     fn wiped(&mut self, at: SimTime, node: usize) {
         self.beyond.insert(node);
 
@@ -127,8 +126,7 @@ impl Ghost {
         }
     }
 
-    /// Notes what is gone from a node's disk that was there before, and what may go on being lost; returns each place and its
-    /// lowest lost offset.
+    /// Records the batches that a disk lost and may still lose; returns each affected partition with its lowest lost offset.
     fn lose(
         &mut self,
         at: SimTime,

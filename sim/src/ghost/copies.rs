@@ -1,5 +1,4 @@
-//! Who leads a partition, what its copies hold and what is committed of it: read off the probes and disks of all nodes, asked of
-//! none.
+//! Tracks a partition's leaders, replica logs and committed batches from the probes and disks of all nodes.
 
 use std::collections::BTreeMap;
 
@@ -49,21 +48,21 @@ impl Committed {
     }
 }
 
-/// The in-sync replicas that the controller has committed, as far as any node has heard.
+/// A committed ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InSync {
     /// The partition epoch.
     pub partition_epoch: i32,
-    /// The members, by their place in the cluster.
+    /// The members' node indexes.
     pub members: Vec<usize>,
 }
 
-/// One copy, as its node was seen last.
+/// The last observed state of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Copy {
     /// Whether its process runs, as far as was seen.
     pub runs: bool,
-    /// Whether the node believes to lead.
+    /// Whether the node considers itself the leader.
     pub leads: bool,
     /// The leader epoch that it knows.
     pub epoch: Epoch,
@@ -75,38 +74,38 @@ pub struct Copy {
     pub isr: Vec<NodeId>,
     /// Its high watermark.
     pub high_watermark: i64,
-    /// One past its last record.
+    /// Its log end offset.
     pub end: i64,
-    /// Up to where its disk holds records, in the page cache and durably.
+    /// The written and fsynced end offsets on its disk.
     pub safe: SafeEnds,
-    /// Up to where its disk holds what is committed.
+    /// The offset up to which its disk holds the committed log.
     pub holds: i64,
     pub(crate) is_isr_changing: bool,
     /// The leader epoch of its last record.
     pub(super) last_epoch: Option<Epoch>,
-    /// Written and flushed ends at which its disk was looked at last.
+    /// The written and flushed offsets at the last disk scan.
     looked: (i64, i64),
 }
 
-/// One partition over all nodes.
+/// All replicas of one partition.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Copies {
-    /// For each node since when it leads in which epoch, or in none.
+    /// Each node's leadership changes: the time, and the epoch that it leads from then on, if any.
     leads: BTreeMap<usize, Vec<(SimTime, Option<Epoch>)>>,
-    /// Who leads in each epoch, first seen.
+    /// The first leader observed in each epoch.
     leaders: BTreeMap<Epoch, usize>,
     committed: Vec<Committed>,
     copies: BTreeMap<usize, Copy>,
     isr: Option<InSync>,
-    /// The last in-sync replicas under the leader of each epoch.
+    /// The last ISR of each leader epoch.
     isr_under: BTreeMap<Epoch, InSync>,
-    /// Leaders of older epochs commit nothing that stays: another one was elected without what they have.
+    /// The epoch of the last unclean election. Leaders of older epochs can no longer commit.
     since: Option<Epoch>,
     pub(super) batches: Batches,
 }
 
 impl Copies {
-    /// Takes in who leads.
+    /// Records a node's leadership from its probe.
     pub(super) fn lead(&mut self, at: SimTime, node: usize, probe: &PartitionProbe) {
         if !probe.leads {
             self.end_leadership(at, node);
@@ -128,7 +127,7 @@ impl Copies {
         }
     }
 
-    /// Takes in what a copy holds, and by a leader what is committed.
+    /// Records a replica's log and, for a leader, the newly committed batches.
     pub(super) fn look(
         &mut self,
         node: usize,
@@ -169,7 +168,7 @@ impl Copies {
         self.compare(node, probe, disk);
     }
 
-    /// Finds out up to where a copy holds what is committed.
+    /// Determines how much of the committed log a replica holds.
     fn compare(&mut self, node: usize, probe: &PartitionProbe, disk: &Disk) {
         let end = self.end();
         let Some(copy) = self.copies.get_mut(&node) else {
@@ -202,8 +201,7 @@ impl Copies {
         self.committed.extend(fresh);
     }
 
-    /// A process ended, maybe in the middle of a step in which it had told others what it has: `safe` is where its disk holds
-    /// the log up to.
+    /// Records the end of a process. It may have reported progress since its last probe, so `safe` gives the ends on its disk.
     pub(super) fn end_process(&mut self, at: SimTime, node: usize, safe: SafeEnds) {
         self.end_leadership(at, node);
         if let Some(copy) = self.copies.get_mut(&node) {
@@ -213,14 +211,13 @@ impl Copies {
         }
     }
 
-    /// A node no longer has a replica.
     pub(super) fn remove(&mut self, at: SimTime, node: usize) {
         self.end_leadership(at, node);
         self.copies.remove(&node);
         self.batches.forget(node);
     }
 
-    /// A copy lost what it had from an offset on.
+    /// Records that a replica lost its records from an offset on.
     pub(super) fn cut(&mut self, node: usize, from: i64) {
         if let Some(copy) = self.copies.get_mut(&node) {
             copy.end = copy.end.min(from);
@@ -237,7 +234,7 @@ impl Copies {
         self.committed.last().map_or(0, |batch| batch.last + 1)
     }
 
-    /// Returns one past the last offset that was committed under the leader of an epoch or an earlier one.
+    /// Returns the end offset committed in `epoch` or earlier.
     pub(super) fn end_under(&self, epoch: Epoch) -> i64 {
         if self
             .committed
@@ -260,17 +257,16 @@ impl Copies {
         self.isr.as_ref()
     }
 
-    /// The quorum has agreed on who is in sync under the leader of an epoch.
+    /// Records the committed ISR of a leader epoch.
     pub(super) fn agree(&mut self, epoch: Epoch, isr: InSync) {
         self.isr_under.insert(epoch, isr);
     }
 
-    /// Returns who was in sync last under the leader of an epoch.
     pub(super) fn isr_under(&self, epoch: Epoch) -> Option<&InSync> {
         self.isr_under.get(&epoch)
     }
 
-    /// Returns the newest leader epoch that the quorum has agreed on.
+    /// Returns the latest committed leader epoch.
     pub(super) fn agreed_epoch(&self) -> Option<Epoch> {
         self.isr_under.last_key_value().map(|(epoch, _)| *epoch)
     }
@@ -279,13 +275,12 @@ impl Copies {
         &self.copies
     }
 
-    /// Returns the committed batch that covers an offset.
     pub(super) fn covering(&self, offset: i64) -> Option<&Committed> {
         let at = self.committed.partition_point(|batch| batch.last < offset);
         self.committed.get(at).filter(|batch| batch.base <= offset)
     }
 
-    /// Forgets what is committed from an offset on: it may be lost.
+    /// Drops the committed batches from an offset on, because they may be lost.
     pub(super) fn forget(&mut self, from: i64) {
         let keep = self.committed.partition_point(|batch| batch.last < from);
         self.committed.truncate(keep);
@@ -301,13 +296,13 @@ impl Copies {
         let known = own.partition_point(|(since, _)| *since <= at);
         let last = known.checked_sub(1)?;
         let (since, epoch) = own[last];
-        // What was said in the step that ended it was said before.
+        // A response sent in the step that ended a leadership belongs to that leadership.
         let before = (since == at).then(|| last.checked_sub(1)).flatten();
         epoch.or_else(|| before.and_then(|before| own[before].1))
     }
 
-    /// Returns the epoch in which a node took what it acknowledged at a time. It may have been deposed since: answers wait for those
-    /// before them on their connection.
+    /// Returns the epoch in which a node appended a write that it acknowledged at `at`. It may have been deposed in between,
+    /// because responses queue on their connection.
     pub(super) fn took_in(&self, node: usize, at: SimTime) -> Option<Epoch> {
         let own = self.leads.get(&node)?;
         let known = own.partition_point(|(since, _)| *since <= at);
@@ -316,17 +311,17 @@ impl Copies {
         self.leadership(node, at).or_else(last)
     }
 
-    /// A leader was elected in an epoch though it may miss what is committed.
+    /// Records an unclean election.
     pub(super) fn begin_anew(&mut self, epoch: Epoch) {
         self.since = self.since.max(Some(epoch));
     }
 
-    /// Returns the epoch of the last leader that was elected though it may miss what is committed.
+    /// Returns the epoch of the last unclean election.
     pub(super) const fn since(&self) -> Option<Epoch> {
         self.since
     }
 
-    /// Returns whether somebody believed at a time to lead in an epoch before this one.
+    /// Returns whether any node acted as the leader of an earlier epoch at `at`.
     pub(super) fn was_led_before(&self, epoch: Epoch, at: SimTime) -> bool {
         let mut epochs = self
             .leads
@@ -335,7 +330,7 @@ impl Copies {
         epochs.any(|led| led < epoch)
     }
 
-    /// Returns since when a node led that led at a time.
+    /// Returns the start of the leadership that a node held at `at`.
     pub(super) fn led_since(&self, node: usize, at: SimTime) -> Option<SimTime> {
         let own = self.leads.get(&node)?;
         let last = own
@@ -345,17 +340,16 @@ impl Copies {
         epoch.map(|_| since)
     }
 
-    /// Returns the newest epoch that anybody led in.
+    /// Returns the latest epoch that had a leader.
     pub(super) fn newest(&self) -> Option<Epoch> {
         self.leaders.last_key_value().map(|(epoch, _)| *epoch)
     }
 
-    /// Returns who leads in the newest epoch.
     pub(super) fn leader(&self) -> Option<usize> {
         self.leaders.last_key_value().map(|(_, node)| *node)
     }
 
-    /// Returns in how many epochs somebody led.
+    /// Returns the number of epochs that had a leader.
     pub(super) fn leaderships(&self) -> usize {
         self.leaders.len()
     }

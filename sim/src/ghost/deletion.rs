@@ -96,7 +96,7 @@ impl Deletion {
         }
     }
 
-    /// Applies retention as a node may that has read the metadata log up to `metadata_end`.
+    /// Applies any retention config that may be in effect on a node that has read the metadata log up to `metadata_end`.
     fn expire(&mut self, node: usize, metadata_end: i64, wall_ms: i64) {
         while let Some(setting) = self.retention.get(&node) {
             let is_due = |batch: &&Batch| {

@@ -1,4 +1,4 @@
-//! When a node's disk physically failed to do what the node asked of it.
+//! Tracks when a node's disk hung or rejected writes.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Why something that was acknowledged may be missing.
+//! Decides whether an acknowledged record may be missing.
 
 use seedlog_core::ids::Epoch;
 
@@ -9,33 +9,32 @@ use crate::{
     time::SimTime,
 };
 
-/// Why something that was acknowledged may be missing.
+/// The reason why an acknowledged record may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Excuse {
-    /// It was not synced when its machine lost power, and nothing more was promised.
+    /// It was unsynced at a power loss, and no fsync was guaranteed.
     Unsynced,
-    /// Its bytes went bad at rest, and the broker says so.
+    /// It was corrupted at rest, and the broker reports that.
     Damaged,
-    /// It was cut with bytes that went bad at rest, and the disk said of none of them that they were synced.
+    /// Recovery truncated it at a corruption above the checkpointed flushed offset.
     PastMark,
-    /// The disk lied or was replaced: no promise holds.
+    /// The disk lied or was replaced, so no guarantee holds.
     Beyond,
     /// Retention or DeleteRecords removed it.
     Trimmed,
-    /// Only a leader had it that lost its leadership before it was committed, and nobody waited for more.
+    /// Only the leader acknowledged it, and was deposed before the commit.
     Failover,
-    /// A leader was elected that misses records: on request, or because the topic's configuration allows it.
+    /// An unclean election removed it, on request or as the topic's config allows.
     Unclean,
 }
 
-/// What is known of an acknowledgement.
 #[derive(Clone, Copy, Debug)]
 struct Vouched {
     /// When it left the broker.
     at: SimTime,
     /// In which leader epoch, if that is known.
     epoch: Option<Epoch>,
-    /// It rests on synced copies alone.
+    /// It guarantees fsynced replicas.
     on_disks: bool,
 }
 
@@ -59,8 +58,7 @@ impl Ghost {
         self.excuse_in(place, offset, vouched)
     }
 
-    /// The same of a record that somebody read at a time: what an unclean election took is gone for whoever reads it later, from a
-    /// replica that has not heard of it.
+    /// Like [`Self::excuse`], for a fetched record. A stale replica may still serve records that an unclean election removed.
     #[must_use]
     pub fn excuse_of_record(
         &self,
@@ -76,7 +74,7 @@ impl Ghost {
         self.excuse_in(place, record.offset, vouched)
     }
 
-    /// The same of a record of whose acknowledgement more is known.
+    /// Like [`Self::excuse`], with the details of the acknowledgement.
     fn excuse_in(&self, place: Place, offset: i64, vouched: Vouched) -> Option<Excuse> {
         let known = &self.known[place.0];
         if self.lied.len() >= known.promise.min_isr {
@@ -101,7 +99,7 @@ impl Ghost {
         })
     }
 
-    /// Returns why the record at an offset may be missing though its leader, and nobody else, acknowledged it in an epoch.
+    /// Returns why a record that only the leader of an epoch acknowledged may be missing.
     #[must_use]
     pub fn excuse_of_leader(
         &self,
@@ -125,14 +123,14 @@ impl Ghost {
         let Some(epoch) = epoch.filter(|_| excuse.is_none() && known.promise.copies > 1) else {
             return excuse;
         };
-        // What was committed in the end is safe, whoever acknowledged it.
+        // A record that was eventually committed is guaranteed, regardless of `acks`.
         let mut covering = known.copies.covering(offset).into_iter();
         let is_committed = covering.any(|batch| batch.epoch == epoch.0);
         let is_deposed = known.copies.newest().is_some_and(|newest| newest > epoch);
         (is_deposed && !is_committed).then_some(Excuse::Failover)
     }
 
-    /// Returns why a record that a write was acknowledged with may be missing.
+    /// Returns why a record of an acknowledged write may be missing.
     #[must_use]
     pub fn excuse_of(&self, write: &Write, offset: i64) -> Option<Excuse> {
         let (_, at) = write.acked?;

@@ -1,7 +1,7 @@
-//! Topics that are deleted, and those that are created anew under their names.
+//! Tracks deleted and recreated topics.
 //!
-//! From the moment at which an operator asks for it a topic may go, and nothing is promised of it any more: neither of what it holds nor
-//! of what is written to it later. Everything is promised of the topic that takes its name, which is another one.
+//! A topic loses all guarantees, for past and future writes, once its deletion is requested. A new topic with the same name is
+//! distinct and has all guarantees.
 
 use seedlog_core::ids::{TopicPartition, Uuid};
 
@@ -13,7 +13,7 @@ use crate::{
 };
 
 impl Ghost {
-    /// Finds the place of a partition that somebody names beside its topic's id; a new topic has the promises of the first.
+    /// Returns a partition's index, registering its topic id if that is new. A recreated topic gets the original's guarantees.
     pub fn admit(&mut self, named: &TopicPartition, topic_id: Uuid) -> Option<Place> {
         let (place, first) = self.places.admit(named, topic_id)?;
         if place.0 == self.known.len() {
@@ -40,7 +40,7 @@ impl Ghost {
         });
     }
 
-    /// Returns whether a line of the history is about a topic that somebody asked to delete.
+    /// Returns whether a history entry concerns a topic whose deletion was requested.
     #[must_use]
     pub fn is_over(&self, seen: &Seen<'_>) -> bool {
         let Seen::Note { note, .. } = seen else {
@@ -63,7 +63,7 @@ impl Ghost {
         }
     }
 
-    /// Returns where a value was written to, be the topic deleted or not.
+    /// Returns the partition that a value was written to, even if its topic was deleted.
     #[must_use]
     pub fn home_of(&self, value: ValueId) -> Option<Place> {
         let (_, id) = self.by_value.range(..=value).next_back()?;

@@ -1,4 +1,4 @@
-//! What the simulator did to each node. Exemptions and progress bounds rest on this, not on what a broker reports.
+//! Tracks the faults injected into each node. Exemptions and progress bounds use this rather than the brokers' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! All that is known of one partition.
+//! The reference model of one partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::{
     time::SimTime,
 };
 
-/// Whether a leader that may lack records was allowed to be elected.
+/// Whether an unclean election was allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ruling {
     /// It has every guaranteed record, or an operator or the topic's configuration accepts the loss.
@@ -32,46 +32,43 @@ pub enum Ruling {
     Beside(Vec<usize>),
 }
 
-/// A leader that was elected though it may miss records.
+/// The election of a leader that may lack committed records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UncleanElection {
-    /// Who, by its place in the cluster.
+    /// The leader's node index.
     pub leader: Option<usize>,
-    /// Whether it might be.
+    /// Whether the election was allowed.
     pub ruling: Ruling,
 }
 
-/// What is known of one partition.
 #[derive(Clone, Debug)]
 pub(super) struct Known {
-    /// What was promised when the topic was created.
+    /// The guarantee at topic creation.
     pub(super) at_first: Promise,
-    /// The least that is promised now.
+    /// The weakest guarantee in effect now.
     pub(super) promise: Promise,
     pub(super) settings: Settings,
     pub(super) losses: Losses,
     pub(super) deletion: Deletion,
     pub(super) copies: Copies,
     pub(super) holders: Holders,
-    /// Unclean elections that operators asked for and that may still happen.
+    /// Requested unclean elections that may still happen.
     pub(super) asked: u32,
-    /// Leaders that were elected though they may miss records, by epoch.
     pub(super) unclean: BTreeMap<Epoch, UncleanElection>,
     /// The highest log start of any replica, as far as `deletion` allows it.
     pub(super) start: i64,
-    /// Nodes on which bytes went bad.
+    /// Nodes whose replica was corrupted.
     pub(super) damaged: BTreeSet<usize>,
     /// Corrupt replicas that reopened; their segments are checked at the next append.
     pub(super) reopened: BTreeSet<usize>,
-    /// Nodes on which bytes went bad since the log last opened.
+    /// Nodes whose replica was corrupted since the log last opened.
     pub(super) unseen: BTreeSet<usize>,
-    /// The synced mark that the next opening of a log with such bytes finds, by node.
+    /// By node, the checkpointed flushed offset that the next recovery of a corrupt log will read.
     pub(super) mark: BTreeMap<usize, i64>,
-    /// When the only copy opened with such bytes, and from where on damage could pass for a torn tail then.
+    /// When a sole replica was recovered with corruption, and the offset from which that could pass for a torn tail.
     pub(super) past_mark: Vec<(SimTime, i64)>,
-    /// The same of the last opening on each node, if there were such bytes.
+    /// That offset for the last recovery on each node, if the log was corrupt.
     pub(super) opened_past: BTreeMap<usize, i64>,
-    /// Nodes that cannot serve it.
     pub(super) offline: BTreeSet<usize>,
     /// Nodes whose replica last went offline for an I/O error.
     pub(super) io_errors: BTreeSet<usize>,
@@ -107,8 +104,8 @@ impl Known {
         }
     }
 
-    /// An operator asks for an unclean election, again perhaps, or hears that there is none. A request that is never answered may still be
-    /// served, and an election may be known to none of those who run by the time at which the operator hears of it.
+    /// Counts a request for an unclean election, or its rejection. A request without a response may still take effect, and the
+    /// admin client may see a success before any live broker knows of the election.
     pub(super) fn order(&mut self, is_declined: bool) {
         if is_declined {
             self.asked = self.asked.saturating_sub(1);
@@ -117,7 +114,7 @@ impl Known {
         }
     }
 
-    /// The topic has these configs from an end of the metadata log on.
+    /// Applies topic configs that take effect at metadata offset `end`.
     pub(super) fn configure(&mut self, configs: &OverrideMap, end: i64) {
         let min_isr = self.settings.newest_min_isr();
         self.settings.change(self.at_first, configs, end);
@@ -135,13 +132,13 @@ impl Known {
         self.promise.unclean = self.settings.allows_unclean();
     }
 
-    /// A node shows its copy.
+    /// Applies a replica's probe.
     pub(super) fn hear(&mut self, at: SimTime, node: usize, probe: &Probe, copy: &PartitionProbe) {
         let committed = probe.committed_metadata;
         if !self.settings.keeps_rule() {
             self.settings.hear(at, node, committed);
         }
-        // All that is committed by now is on every replica in sync, and what follows has as many copies as this leader wants.
+        // The whole ISR has all committed records, and later commits use this leader's min ISR.
         if copy.leads && self.copies.newest() == Some(copy.leader_epoch) {
             let (least, _) = self.settings.min_isr(committed);
             let surely = least.min(copy.isr.len());
@@ -149,8 +146,8 @@ impl Known {
         }
     }
 
-    /// Whether the response to a write promises fsync. A response can wait behind others, so a change of `flush.messages` covers only
-    /// the writes that begin after it.
+    /// Whether the response to a write guarantees an fsync. A response can wait behind others, so a change of `flush.messages`
+    /// covers only the writes that begin after it.
     pub(super) fn rests_on_disks(
         &self,
         node: Option<usize>,
@@ -172,7 +169,7 @@ impl Known {
         began.is_some_and(|began| began > since)
     }
 
-    /// Whether all in-sync replicas count only what is flushed, as far as the newest leader is concerned.
+    /// Whether all ISR members acknowledge only fsynced records under the latest leader.
     pub(super) fn counts_flushed(&self) -> bool {
         if self.settings.keeps_rule() {
             return self.promise.durable;
@@ -189,7 +186,7 @@ impl Known {
         self.deletion.end.max(self.copies.end())
     }
 
-    /// A fault destroyed a node's copy of some offsets.
+    /// Records that a fault destroyed a range of offsets on one replica.
     pub(super) fn lose(&mut self, at: SimTime, node: usize, range: (i64, i64), by_disk: bool) {
         self.copies.cut(node, range.0);
         if self.promise.durable && !by_disk {
@@ -241,7 +238,7 @@ impl Known {
                     is_unclean: false,
                 });
                 self.copies.forget(from);
-                // A leader that has not heard of its removal still shows the lost records as committed.
+                // A leader that is unaware of its removal still reports the lost records as committed.
                 if let Some((leader, next)) = self.copies.leader().zip(epoch)
                     && !holders.contains(&leader)
                 {
@@ -265,7 +262,6 @@ impl Known {
         })
     }
 
-    /// A leader was elected that may lack records.
     pub(super) fn elect_uncleanly(&mut self, at: SimTime, leader: Option<usize>, epoch: Epoch) {
         let copies = self.copies.copies();
         let copy = leader.and_then(|leader| copies.get(&leader));
@@ -306,7 +302,7 @@ impl Known {
 }
 
 impl Ghost {
-    /// An operator asks for an unclean election, or hears that there is none.
+    /// Applies a history entry that requests or rejects an unclean election.
     pub(super) fn hear_order(&mut self, note: &Note) {
         let (place, order, is_declined) = match note {
             Note::Ordered { place, order } => (*place, order, false),
@@ -316,7 +312,7 @@ impl Ghost {
         if !matches!(order, Order::ElectUncleanly { .. }) {
             return;
         }
-        // Orders go by name: one that is under way when a topic is created anew may come to either.
+        // The request names its topic, so during a recreation it may reach either incarnation.
         let named = places::real(self.places.partition(place));
         for other in self.places.all() {
             if places::real(self.places.partition(other)) == named {

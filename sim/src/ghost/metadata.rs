@@ -1,5 +1,6 @@
-//! The committed metadata log, replayed as soon as any node calls it committed: who is in sync and who was elected, in order and with
-//! nothing left out. Brokers tell of neither before they are registered, and all of them may be down or starting at once.
+//! Replays the metadata log as soon as any node reports it committed, to see every ISR change and election in order.
+//!
+//! Brokers report neither before they register, and all of them may be down or starting at once.
 
 use seedlog_core::{
     batch::Records,
@@ -14,13 +15,13 @@ use seedlog_core::{
 use super::{Ghost, InSync, deletion::Retention};
 use crate::{batch::BatchHeader, disk::Disk, history::Place, time::SimTime};
 
-/// The folder of the metadata log.
+/// The directory of the metadata log.
 pub const METADATA_FOLDER: &str = "__cluster_metadata-0";
 
 /// No batch of the metadata log is larger.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
-/// Reads the metadata records that a disk holds of some offsets, each with one past the last offset of its batch.
+/// Reads a disk's metadata records in `from..until`, each with its batch's end offset.
 #[must_use]
 pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)> {
     let mut found = Vec::new();
@@ -45,7 +46,6 @@ pub fn metadata_records(disk: &Disk, from: i64, until: i64) -> Vec<(i64, Record)
     found
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Metadata {
     pub(super) image: MetadataImage,
@@ -53,7 +53,7 @@ pub(super) struct Metadata {
     end: i64,
 }
 
-/// What the quorum has agreed on.
+/// A committed metadata change.
 enum Agreed {
     InSync {
         partition: TopicPartition,
@@ -69,13 +69,13 @@ enum Agreed {
 }
 
 impl Metadata {
-    /// Takes in what is new on the disk of a node that calls the log committed up to an end.
+    /// Reads the newly committed records from a node's disk.
     fn read(&mut self, committed: i64, disk: &Disk) -> Vec<(i64, Record)> {
         if committed <= self.end {
             return Vec::new();
         }
         let records = metadata_records(disk, self.end, committed);
-        // The node itself may still be writing what others have made durable.
+        // The node may still be writing records that other voters have fsynced.
         let held = disk.segments(METADATA_FOLDER).into_iter().rev();
         let last = held
             .filter_map(|segment| disk.batches(segment).last())
@@ -129,7 +129,7 @@ impl Metadata {
 }
 
 impl Ghost {
-    /// A node calls the metadata log committed up to an end.
+    /// Replays the metadata log up to a node's high watermark.
     pub(super) fn hear_metadata(&mut self, at: SimTime, committed: i64, disk: &Disk) {
         for (end, record) in self.metadata.read(committed, disk) {
             self.replica_sets
@@ -212,7 +212,6 @@ impl Ghost {
         }
     }
 
-    /// A leader was elected in an epoch that may miss records.
     pub(crate) fn elect_uncleanly(
         &mut self,
         at: SimTime,
@@ -224,7 +223,7 @@ impl Ghost {
         self.known[place.0].elect_uncleanly(at, leader, epoch);
     }
 
-    /// Somebody has heard of an in-sync set, of a partition epoch and a leader epoch.
+    /// Records an observed ISR with its partition epoch and leader epoch.
     pub(super) fn see_in_sync(
         &mut self,
         place: Place,
@@ -237,7 +236,7 @@ impl Ghost {
             .copies
             .agreed_epoch()
             .and_then(|epoch| known.copies.isr_under(epoch));
-        // Before any ISR is known, an empty one says that the node has not heard of the partition.
+        // Before any ISR is known, an empty one means that the node does not know the partition.
         if newest.map_or(!members.is_empty(), |isr| {
             isr.partition_epoch < partition_epoch
         }) {

@@ -1,4 +1,4 @@
-//! What checkers know: the history in tables, and the truth about disks, kept outside the system under test.
+//! The reference model: the client history and the true state of the disks, tracked outside the system under test.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,10 +47,10 @@ pub use known::{Ruling, UncleanElection};
 use metadata::Metadata;
 pub use metadata::{METADATA_FOLDER, metadata_records};
 
-/// The batches of all partitions of a scenario on one disk, by place, in order of offset.
+/// The batches on one disk, by partition and in offset order.
 pub type LogView = BTreeMap<Place, Vec<BatchMark>>;
 
-/// Reads the batches that a disk holds of each place.
+/// Reads each partition's batches from a disk.
 #[must_use]
 pub fn view(places: &Places, disk: &Disk) -> LogView {
     let logs = places.all().map(|place| {
@@ -69,31 +69,31 @@ pub fn view(places: &Places, disk: &Disk) -> LogView {
 /// One produce as the checkers know it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// Where to.
+    /// The target partition.
     pub place: Place,
-    /// How sure.
+    /// The `acks` setting.
     pub acks: Acks,
-    /// What.
+    /// The record values.
     pub values: Values,
     /// Timestamp of all records.
     pub timestamp: i64,
     /// When it began.
     pub invoked: SimTime,
-    /// How often it left for a broker.
+    /// How often it was sent.
     pub transmissions: u32,
-    /// What the producer knows.
+    /// The outcome that the producer saw.
     pub outcome: Option<Outcome>,
     /// The acknowledgement and when it left the broker.
     pub acked: Option<(Acked, SimTime)>,
     /// The leader epoch of the broker that acknowledged it, where it is known.
     pub acked_in: Option<Epoch>,
-    /// The acknowledgement rests on synced copies alone.
+    /// Whether the acknowledgement guarantees fsynced replicas.
     pub on_disks: bool,
     /// The producer is done with it.
     pub settled: bool,
 }
 
-/// Shared ghost state.
+/// The reference model that all checkers share.
 #[derive(Debug)]
 pub struct Ghost {
     places: Places,
@@ -101,31 +101,31 @@ pub struct Ghost {
     pub(crate) health: health::Health,
     writes: BTreeMap<WriteId, Write>,
     by_value: BTreeMap<ValueId, WriteId>,
-    /// What was written to topics that somebody asked to delete.
+    /// Writes to topics whose deletion was requested.
     buried: BTreeMap<WriteId, (Place, Values)>,
     phase: Phase,
     phase_since: SimTime,
-    /// Nodes whose disks broke every promise, or were replaced.
+    /// Nodes whose disks lied or were replaced.
     beyond: BTreeSet<usize>,
     /// Those whose disks lied.
     lied: BTreeSet<usize>,
-    /// Nodes that take no part to the end: by a standing fault.
+    /// Nodes with a permanent fault.
     left_behind: BTreeSet<usize>,
-    /// Node ids, by place in the cluster.
+    /// Node ids, by node index.
     nodes: Vec<NodeId>,
-    /// How many of the nodes, the first ones, are voters of the controller quorum.
+    /// The first `voters` nodes form the controller quorum.
     voters: usize,
     quorum: voters::VoterHistory,
-    /// What failed syncs took from the page cache under a process that still runs: each place and the lowest offset.
+    /// By running node, the partitions that lost records to a failed fsync, each with the lowest lost offset.
     taken: BTreeMap<usize, Vec<(Place, i64)>>,
-    /// The end of the metadata log up to which anybody has heard it.
+    /// The highest metadata offset that any node has reached.
     heard: i64,
     metadata: Metadata,
     pub(crate) replica_sets: replica_sets::ReplicaSets,
 }
 
 impl Ghost {
-    /// Knows the partitions of a scenario, and what is promised of each.
+    /// Creates a model of these partitions and their guarantees.
     #[must_use]
     pub fn new(places: Places, promises: &[Promise]) -> Self {
         let known = promises.iter().map(|promise| Known::new(*promise));
@@ -151,7 +151,7 @@ impl Ghost {
         }
     }
 
-    /// Knows the nodes of the cluster by their ids; the first `voters` are the controller quorum.
+    /// Sets the node ids; the first `voters` form the controller quorum.
     #[must_use]
     pub fn of_nodes(mut self, nodes: Vec<NodeId>, voters: usize) -> Self {
         self.health = health::Health::new(nodes.len());
@@ -160,7 +160,7 @@ impl Ghost {
         self
     }
 
-    /// Takes in what happened.
+    /// Applies an event.
     pub fn see(&mut self, at: SimTime, seen: &Seen<'_>) {
         match seen {
             Seen::Phase(phase) => {
@@ -168,7 +168,7 @@ impl Ghost {
                 self.phase_since = at;
             }
             Seen::Note { note, cause, .. } => {
-                // What counts is when the broker said it, not when the client heard it.
+                // Use the time at which the response was sent, not received.
                 let left = cause.map_or(at, |cause| cause.left);
                 self.note(at, (left, cause.map(|cause| cause.node)), note);
             }
@@ -184,32 +184,31 @@ impl Ghost {
         &self.places
     }
 
-    /// Returns the present phase and since when.
+    /// Returns the current phase and its start time.
     #[must_use]
     pub const fn phase(&self) -> (Phase, SimTime) {
         (self.phase, self.phase_since)
     }
 
-    /// Returns whether a copy of this partition has counted only when flushed all the time.
+    /// Returns whether a partition's flush policy has always been `durable`.
     #[must_use]
     pub fn is_durable(&self, place: Place) -> bool {
         self.known[place.0].promise.durable
     }
 
-    /// Returns what is promised of a partition.
+    /// Returns a partition's guarantee.
     #[must_use]
     pub fn promise(&self, place: Place) -> Promise {
         self.known[place.0].promise
     }
 
-    /// Returns the least and the most in-sync replicas that a node may want that knows the metadata log up to an end
-    /// (`min.insync.replicas`).
+    /// Returns the lowest and highest `min.insync.replicas` that may apply on a node at metadata offset `committed`.
     #[must_use]
     pub fn min_isr(&self, place: Place, committed: i64) -> (usize, usize) {
         self.known[place.0].settings.min_isr(committed)
     }
 
-    /// The same of nodes that know all that is known.
+    /// Like [`Self::min_isr`], at the latest metadata offset.
     #[must_use]
     pub fn min_isr_now(&self, place: Place) -> (usize, usize) {
         self.min_isr(place, self.heard)
@@ -246,7 +245,7 @@ impl Ghost {
         self.known[place.0].drained
     }
 
-    /// Returns whether bytes of a partition went bad at rest, on any node.
+    /// Returns whether any replica of a partition is corrupt.
     #[must_use]
     pub fn is_damaged(&self, place: Place) -> bool {
         !self.known[place.0].damaged.is_empty()
@@ -259,13 +258,13 @@ impl Ghost {
         self.known[place.0].offline.len() + min_isr > self.promise(place).copies
     }
 
-    /// Returns whether a node's disk broke every promise, or was replaced.
+    /// Returns whether a node's disk lied or was replaced.
     #[must_use]
     pub fn is_beyond(&self, node: usize) -> bool {
         self.beyond.contains(&node)
     }
 
-    /// Returns whether the disks of so many nodes broke every promise that some partition has none left.
+    /// Returns whether so many disks lied or were replaced that some partition has no guarantee left.
     #[must_use]
     pub fn is_beyond_any(&self) -> bool {
         let mut known = self.known.iter();
@@ -284,7 +283,7 @@ impl Ghost {
         self.known[place.0].start
     }
 
-    /// Returns the lowest offset that was lost with leave since a time.
+    /// Returns the lowest offset of any allowed loss since a time.
     #[must_use]
     pub fn lost_since(&self, place: Place, since: SimTime) -> Option<i64> {
         let lost = self.known[place.0].losses.since(since);
@@ -299,20 +298,20 @@ impl Ghost {
         unsynced.map(|loss| loss.from).min()
     }
 
-    /// Returns from where on the last opening of a log on a node could take damage for a torn tail, if bytes had gone bad: past the
-    /// marks as they stood on the disk.
+    /// If a log was corrupt at its last recovery, returns the checkpointed flushed offset, above which that could pass for a torn
+    /// tail.
     #[must_use]
     pub fn opened_past(&self, node: usize, place: Place) -> Option<i64> {
         self.known[place.0].opened_past.get(&node).copied()
     }
 
-    /// Returns the leaders that were elected though they may miss records, by epoch.
+    /// Returns a partition's unclean elections, by leader epoch.
     #[must_use]
     pub fn unclean_elections(&self, place: Place) -> &BTreeMap<Epoch, UncleanElection> {
         &self.known[place.0].unclean
     }
 
-    /// `changes` is `probe` without the replicas that are as they were.
+    /// `changes` is `probe` without the unchanged replicas.
     pub(crate) fn probe(
         &mut self,
         at: SimTime,

@@ -9,21 +9,21 @@ use seedlog_core::ids::Epoch;
 
 use crate::time::SimTime;
 
-/// What is promised of one partition.
+/// The settings that determine a partition's durability guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// Whether a copy counts only when flushed.
+    /// Whether replicas fsync before they acknowledge.
     pub durable: bool,
-    /// How many copies there are.
+    /// The replication factor.
     pub copies: usize,
-    /// How many of them have what is committed (`min.insync.replicas`).
+    /// `min.insync.replicas`.
     pub min_isr: usize,
-    /// Whether a leader may be elected that misses committed records (`unclean.leader.election.enable`).
+    /// `unclean.leader.election.enable`.
     pub unclean: bool,
 }
 
 impl Promise {
-    /// What a single copy promises.
+    /// The guarantee of a single replica.
     #[must_use]
     pub const fn single(durable: bool) -> Self {
         Self {
@@ -48,16 +48,16 @@ pub(super) struct Loss {
     pub(super) is_unclean: bool,
 }
 
-/// What one copy had and has no more.
+/// A range of offsets that one replica lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Gap {
     from: i64,
     to: i64,
-    /// The disk itself is gone, or went bad: no sync helps.
+    /// The disk was wiped or corrupted, so fsynced records are lost too.
     by_disk: bool,
 }
 
-/// What each copy of a partition lost and did not get again, and what was lost with leave.
+/// A partition's unrepaired gaps and allowed losses.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Losses {
     /// No disk fault allows a loss.
@@ -127,7 +127,7 @@ impl Losses {
         }
     }
 
-    /// Returns what was lost with leave at or after a time.
+    /// Returns the allowed losses at or after a time.
     pub(super) fn since(&self, since: SimTime) -> impl Iterator<Item = &Loss> {
         self.lost.iter().filter(move |loss| loss.at >= since)
     }

@@ -105,7 +105,7 @@ impl Ghost {
         }
         known.damaged.remove(&node);
         known.losses.bound(node, known.deletion.end);
-        // What recovery truncated from the only replica becomes an ordinary loss.
+        // Records that recovery truncated from the only replica become an ordinary loss.
         for (at, from) in known.past_mark.clone() {
             known.lose(at, node, (from, i64::MAX), true);
         }

@@ -1,9 +1,9 @@
-//! A setting that operators change while the cluster runs: what may be in force where.
+//! Tracks the values of a dynamic config that may be in effect on each node.
 
-/// See the module. A change is in force on a node once that node knows the metadata log up to it.
+/// A change takes effect on a node once that node has replayed it.
 #[derive(Clone, Debug)]
 pub(super) struct Setting<T> {
-    /// From which end of the metadata log on each value is in force, in order.
+    /// Each value with the metadata offset at which it takes effect, in order.
     known: Vec<(i64, T)>,
 }
 
@@ -14,7 +14,7 @@ impl<T: Copy + Ord> Setting<T> {
         }
     }
 
-    /// A value is committed that is in force from an end of the metadata log on; returns whether it is another one.
+    /// Records a value that takes effect at metadata offset `end`; returns whether it changed.
     pub(super) fn change(&mut self, value: T, end: i64) -> bool {
         let is_new = self.newest() != value;
         if is_new {
@@ -27,14 +27,14 @@ impl<T: Copy + Ord> Setting<T> {
         self.known[self.known.len() - 1].1
     }
 
-    /// Returns what may be in force on a node that knew the metadata log up to an end when it was last seen.
+    /// Returns the values that may apply on a node last seen at metadata offset `committed`.
     pub(super) fn possible(&self, committed: i64) -> impl Iterator<Item = T> {
         let later = self.known.partition_point(|(since, _)| *since <= committed);
         let known = &self.known[later.saturating_sub(1)..];
         known.iter().map(|(_, value)| *value)
     }
 
-    /// Returns whether one value, and no other, is in force on a node that knows the metadata log up to an end.
+    /// Returns whether `value` is the only possible one at metadata offset `committed`.
     pub(super) fn is_surely(&self, value: T, committed: i64) -> bool {
         self.possible(committed).all(|possible| possible == value)
     }

@@ -1,10 +1,10 @@
-//! What the settings of a partition's topic promise, while operators change them.
+//! Tracks a partition's guarantees across topic config changes.
 //!
-//! | setting | what is promised |
+//! | config | guarantee |
 //! | --- | --- |
-//! | `min.insync.replicas` | A record has as many copies when it is committed as the leader knows to be wanted, and no fewer once so many are in sync under a leader that knows of more. |
-//! | `flush.messages` | A write with acks=1 is fsynced if it begins after the leader has heard of the change, one with acks=-1 from the next leader epoch on: only then every follower has heard of it too. |
-//! | `unclean.leader.election.enable` | A leader that misses records is elected only while this is allowed. |
+//! | `min.insync.replicas` | A commit needs as many replicas as the value known to the leader. A higher value covers earlier records once the leader knows it and the ISR is that large. |
+//! | `flush.messages` | An acks=1 write is fsynced if it begins after the leader has applied the change. An acks=-1 write is fsynced from the next leader epoch on, when every follower has applied it too. |
+//! | `unclean.leader.election.enable` | A leader that lacks records is elected only while this is set. |
 
 use std::collections::BTreeMap;
 
@@ -13,15 +13,14 @@ use seedlog_core::config::OverrideMap;
 use super::{Promise, setting::Setting};
 use crate::time::SimTime;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Settings {
     pub(super) copies: usize,
     min_isr: Setting<usize>,
-    /// Whether a copy counts only when it is flushed.
+    /// Whether replicas fsync before they acknowledge.
     durable: Setting<bool>,
     unclean: Setting<bool>,
-    /// Since when each node surely counts nothing that is not flushed, if it does.
+    /// Since when each node is known to use the `durable` flush policy.
     flushes: BTreeMap<usize, SimTime>,
 }
 
@@ -36,11 +35,11 @@ impl Settings {
         }
     }
 
-    /// The topic's configs are these from an end of the metadata log on; what they do not name is as it was at first.
+    /// Applies topic configs at metadata offset `end`. Absent configs take their initial values.
     pub(super) fn change(&mut self, at_first: Promise, configs: &OverrideMap, end: i64) {
         let value = |name| configs.get(name).map(String::as_str);
         let min_isr = value("min.insync.replicas").and_then(|value| value.parse().ok());
-        // More than there are copies cannot be wanted.
+        // Min ISR is capped at the replication factor.
         let min_isr = min_isr.map_or(at_first.min_isr, |value: usize| value.clamp(1, self.copies));
         self.min_isr.change(min_isr, end);
         let durable = value("flush.messages").map_or(at_first.durable, |value| value == "1");
@@ -50,7 +49,7 @@ impl Settings {
         self.unclean.change(unclean, end);
     }
 
-    /// Returns the least and the most in-sync replicas that a node may want that knows the metadata log up to an end.
+    /// Returns the lowest and highest min ISR that may apply at metadata offset `committed`.
     pub(super) fn min_isr(&self, committed: i64) -> (usize, usize) {
         let (least, most) = (
             self.min_isr.possible(committed).min(),
@@ -59,22 +58,20 @@ impl Settings {
         (least.unwrap_or(1), most.unwrap_or(self.copies))
     }
 
-    /// Returns how many in-sync replicas the controller wants by now.
     pub(super) fn newest_min_isr(&self) -> usize {
         self.min_isr.newest()
     }
 
-    /// Returns whether a leader may be elected by now that misses records.
     pub(super) fn allows_unclean(&self) -> bool {
         self.unclean.newest()
     }
 
-    /// Returns whether the flush rule was always the same.
+    /// Returns whether the flush policy never changed.
     pub(super) const fn keeps_rule(&self) -> bool {
         !self.durable.has_moved()
     }
 
-    /// A node knows the metadata log up to an end.
+    /// Records that a node has reached metadata offset `committed`.
     pub(super) fn hear(&mut self, at: SimTime, node: usize, committed: i64) {
         if self.durable.is_surely(true, committed) {
             self.flushes.entry(node).or_insert(at);
@@ -83,7 +80,6 @@ impl Settings {
         }
     }
 
-    /// Returns since when a node surely counts nothing that is not flushed, if it does.
     pub(super) fn flushes_since(&self, node: usize) -> Option<SimTime> {
         self.flushes.get(&node).copied()
     }

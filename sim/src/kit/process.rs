@@ -211,7 +211,7 @@ impl Process {
         called
     }
 
-    /// Says what the process waits for, beside `waits`.
+    /// Describes what the process waits for, in addition to `waits`.
     pub(super) fn status(&self, mut waits: Vec<String>) -> String {
         waits.extend(
             self.endpoints

@@ -13,7 +13,7 @@ use crate::{
     workload::TopicPlan,
 };
 
-/// The history checkers need unique values, so the simulator's own clients use a topic beside the application's.
+/// The history checkers need unique values, so the simulator's own clients use a separate topic.
 pub(super) const CANARY_TOPIC: &str = "seedlog-canary";
 
 /// A simulated cluster, and the seeds to run a test with.

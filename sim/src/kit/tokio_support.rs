@@ -1,6 +1,6 @@
-//! What the kit does about tokio, whose runtime cannot run on virtual time.
+//! Supports applications that use tokio, whose runtime cannot run on virtual time.
 
-/// Follows a panic of tokio that asks for a runtime.
+/// Appended to tokio's panic about a missing runtime.
 const HINT: &str = r#"tokio's tasks, timers and sockets do not run in a simulation. Use `Client::spawn`, `sleep` and `timeout`, or replace tokio with
 madsim-tokio, which is tokio outside a simulation. In Cargo.toml, keeping your features:
   tokio = { package = "madsim-tokio", version = "0.2" }

@@ -85,7 +85,7 @@ pub(super) fn take() -> World {
     WORLD.take().expect("the world was installed")
 }
 
-/// Brings the world up to the present and lends it out.
+/// Advances the world to the current time and runs `work` on it.
 pub(super) fn with<T>(work: impl FnOnce(&mut World) -> T) -> T {
     wake();
     borrow(work)
@@ -275,7 +275,7 @@ impl World {
     }
 
     fn record(&mut self, index: usize, text: String) {
-        // Beside applications, the test only feeds and checks them.
+        // If there are applications, the test body only feeds and checks them.
         let kind = if index == TEST && self.processes.len() > 1 {
             StepKind::Detail
         } else {

@@ -1,8 +1,8 @@
-//! Ambushes: something goes wrong at a node at the very moment at which something is half done there, and more goes wrong soon after.
+//! Draws ambushes: sequences of faults that start while a node is in the middle of a state change.
 //!
-//! Few bugs show by one fault. Most want that some do not hear of a step before somebody else dies or is deposed: an in-sync set that is
-//! about to change, a high watermark that followers have not heard of, a leader with a record that nobody else has. So an ambush waits
-//! for an event, keeps the news of it from others or ends the process, and then strikes again, at whoever leads by then.
+//! Most bugs need a node to fail before others learn of its last step: a pending ISR change, a new high watermark, or an
+//! unreplicated record. An ambush waits for such an event, isolates or kills the node, and then injects another fault into the
+//! current leader.
 
 use super::{cluster::survival, crash};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
     scenario::CONTROL_PLANE,
 };
 
-/// Events after which something is half done, and about how many of them a node has in a run.
+/// Events that begin a state change, each with its approximate count per node and run.
 const MOMENTS: &[(Decisive, u64)] = &[
     (Decisive::BecameLeader, 12),
     (Decisive::BecameLeader, 12),
@@ -25,7 +25,6 @@ const MOMENTS: &[(Decisive, u64)] = &[
     (Decisive::Answered, 1_000),
 ];
 
-/// Adds an ambush for a node to a plan.
 pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Plan) {
     let (event, often) = *stream.pick(MOMENTS);
     let nth = stream.magnitude(1..=often);
@@ -38,7 +37,7 @@ pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Pla
         };
         plan.faults.push(PlannedFault { when, what });
     };
-    // What is under way arrives, or not, and something comes of it first.
+    // Sometimes let in-flight messages arrive and take effect first.
     let first = if stream.one_in(2) {
         0
     } else {
@@ -53,7 +52,7 @@ pub(super) fn add(node: usize, nodes: usize, stream: &mut Stream, plan: &mut Pla
     }
 }
 
-/// Keeps what a node knows from others, or theirs from it, or ends its process.
+/// Blocks or delays a node's traffic, or ends its process.
 fn silence_or_end(node: usize, stream: &mut Stream) -> Vec<Fault> {
     let own = Ends::Node(node);
     let for_ms = stream.magnitude(200..=15_000);
@@ -86,7 +85,7 @@ fn silence_or_end(node: usize, stream: &mut Stream) -> Vec<Fault> {
     }
 }
 
-/// Little gets through, and late, but the connections live.
+/// Throttles and delays traffic without breaking connections.
 pub(super) fn jam(path: Cut, stream: &mut Stream) -> Fault {
     let for_ms = stream.magnitude(300..=20_000);
     let jam = Jam {
@@ -96,14 +95,14 @@ pub(super) fn jam(path: Cut, stream: &mut Stream) -> Fault {
     Fault::Jam { path, jam, for_ms }
 }
 
-/// What the connections of a node carry comes late.
+/// Delays the traffic on a node's open connections.
 pub(super) fn stall(node: usize, stream: &mut Stream) -> Fault {
     let for_ms = stream.magnitude(100..=20_000);
     let fault = LinkFault::Stall { for_ms };
     Fault::Link { node, fault }
 }
 
-/// Ends or stops the process of whoever has a role by then, or of some node.
+/// Kills or stops a node, chosen by role or by index.
 fn strike(node: usize, nodes: usize, stream: &mut Stream) -> Fault {
     let at = match stream.below(4) {
         0 => None,

@@ -1,5 +1,4 @@
-//! What happens beside the faults of a seed of several brokers, drawn from streams of its own: what operators do, and processes that get
-//! little of their processor.
+//! Adds admin operations, CPU starvation, stale controllers and node losses to a cluster swarm, from separate random streams.
 
 use crate::{
     network::{Cut, Ends, Jam},
@@ -8,7 +7,7 @@ use crate::{
     scenario::{CONTROL_PLANE, DATA_PLANE, Scenario},
 };
 
-/// Lets the topic added last have a leader that misses records rather than none, on some seeds.
+/// Enables unclean leader election for the last topic, on some seeds.
 pub(super) fn allow_unclean(scenario: Scenario, seed: u64) -> Scenario {
     let mut stream = Streams::new(seed).numbered("unclean-nemesis", 0);
     if stream.one_in(8) {
@@ -40,8 +39,8 @@ pub(super) fn add(
     }
 }
 
-/// The lead of a partition moves several times in a row: away from a broker that restarts in good order, and back as soon as the
-/// preferred replica is in sync again. Often nobody writes meanwhile, so that there are epochs without a record.
+/// Moves a partition's leadership repeatedly, by clean restarts and preferred elections. Producers often pause meanwhile, which
+/// yields epochs without records.
 fn transfers(at: u64, stream: &mut Stream, plan: &mut Plan) {
     let place = stream.index(4);
     let steps = stream.within(1..=3);
@@ -70,8 +69,7 @@ fn transfers(at: u64, stream: &mut Stream, plan: &mut Plan) {
     }
 }
 
-/// Followers fetch nothing for so long that the leader of a partition may be the last one in sync, and dies; an operator wants any leader
-/// rather than none.
+/// Blocks followers until the ISR may shrink to the leader, kills the leader, and requests an unclean election.
 fn last_copy_lost(at: u64, stream: &mut Stream, plan: &mut Plan) {
     let place = stream.index(4);
     let mut push = |at, what| {
@@ -102,7 +100,7 @@ fn last_copy_lost(at: u64, stream: &mut Stream, plan: &mut Plan) {
     push(at + stream.magnitude(1..=10_000), Fault::Ordered { order });
 }
 
-/// A process gets little of its processor, so that all it does comes late.
+/// Starves a process of CPU.
 fn starve(at: u64, node: usize, stream: &mut Stream, plan: &mut Plan) {
     plan.faults.push(PlannedFault {
         when: Trigger::At(at),
@@ -114,7 +112,7 @@ fn starve(at: u64, node: usize, stream: &mut Stream, plan: &mut Plan) {
     });
 }
 
-/// A setting changes that matters while the cluster runs, and often once more soon after.
+/// Changes a dynamic topic config, and often changes it again soon after.
 fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, plan: &mut Plan) {
     let place = stream.index(4);
     let name = *stream.pick(&[
@@ -126,7 +124,7 @@ fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, 
         "retention.bytes",
         "internal.segment.bytes",
     ]);
-    // A batch that no segment holds is rejected for good, and `batch` does not bound those of coordinators.
+    // A batch larger than a segment is always rejected, and `batch` does not bound the coordinators' batches.
     let place = match name {
         "internal.segment.bytes" => place % partitions,
         _ => place,
@@ -154,9 +152,8 @@ fn reconfigure(at: u64, (batch, partitions): (u64, usize), stream: &mut Stream, 
     }
 }
 
-/// The controller stops for longer than every timeout, on some seeds, and others decide without it. Some of them it cannot hear when it
-/// goes on, so that it may take itself for the controller for a moment more. Meanwhile the new one follows no leader, so that leaders
-/// ask for other replicas to be in sync: maybe the old controller, which knows nothing of what was decided since.
+/// On some seeds, pauses the controller beyond every timeout. It resumes partitioned from some nodes, so it may briefly act as a
+/// stale controller. Meanwhile its successor stops fetching, so leaders propose ISR changes, possibly to the stale controller.
 pub(super) fn depose(
     scenario: Scenario,
     seed: u64,
@@ -171,7 +168,7 @@ pub(super) fn depose(
     let for_ms = stream.within(16_000..=20_000);
     let deaf_ms = for_ms + stream.magnitude(100..=3_000);
     let at = lasting_ms.saturating_sub(deaf_ms + stream.within(0..=3_000));
-    // No other timed fault happens from then on: it could put right what this one does.
+    // Drop later timed faults, which could mask this one's effect.
     let is_before = |fault: &PlannedFault| !matches!(fault.when, Trigger::At(when) if when >= at);
     plan.faults.retain(is_before);
     let mut push = |at, fault| {
@@ -203,8 +200,8 @@ pub(super) fn depose(
     scenario.property("replica.lag.time.max.ms", &lag)
 }
 
-/// All nodes but one hear late of what the controller decides, each by a time of its own, on some seeds, while the lead of a partition goes
-/// to and fro: nodes that believe in different epochs ask each other.
+/// On some seeds, delays metadata to all nodes but one by different amounts while a partition's leadership moves back and forth.
+/// Nodes in different leader epochs then exchange requests.
 pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan) {
     let mut stream = Streams::new(seed).stream("lag-nemesis");
     if !stream.one_in(2) {
@@ -231,7 +228,7 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
     for node in (0..nodes).filter(|node| *node != first) {
         push(at, late(node, CONTROL_PLANE, stream.within(50..=800)));
     }
-    // One of them has less than the others.
+    // One replica lags behind the others.
     let behind = stream.index(nodes);
     push(at, late(behind, DATA_PLANE, stream.magnitude(1..=100)));
     let place = stream.index(4);
@@ -242,7 +239,7 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
             node: stream.index(nodes),
             down_ms: stream.magnitude(1..=200),
         };
-        // The new leader, mostly, where anybody knows that it is.
+        // Usually targets the new leader, if it is known yet.
         let stop = if stream.one_in(4) {
             stop
         } else {
@@ -256,11 +253,11 @@ pub(super) fn lag(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan)
     }
 }
 
-/// The disk of one node is replaced by an empty one, on some seeds, where the budget allows it.
+/// Wipes one node's disk on some seeds, if the budget allows it.
 pub(super) fn wipe(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan) {
     let mut stream = Streams::new(seed).stream("wipe-nemesis");
     if stream.one_in(8) {
-        // What only that node had is out of reach from then on: much has been written by then.
+        // Records that only this node had become unreachable, so the wipe comes after many writes.
         let when = Trigger::At(stream.within(lasting_ms / 2..=lasting_ms));
         let what = Fault::Wipe {
             node: stream.index(nodes),
@@ -270,7 +267,7 @@ pub(super) fn wipe(seed: u64, (nodes, lasting_ms): (usize, u64), plan: &mut Plan
     }
 }
 
-/// Leaves one node in trouble when all other faults end, on some seeds: dead, not heard, hearing nothing, or behind a slow link.
+/// On some seeds, leaves one node dead, partitioned one way or on a slow link after the heal.
 pub(super) fn leave_behind(seed: u64, nodes: usize, plan: &mut Plan) {
     let mut stream = Streams::new(seed).stream("standing-nemesis");
     if !stream.one_in(3) {

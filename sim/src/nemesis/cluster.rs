@@ -1,4 +1,4 @@
-//! The swarm of several brokers: what goes wrong between them, and at whom it is aimed.
+//! Draws multi-broker swarm scenarios, with network faults and faults that target roles.
 
 use super::{ambush, crash, fault, power_loss, skew_nodes, trigger};
 use crate::{
@@ -13,35 +13,34 @@ use crate::{
 /// A kind of fault that a seed of the cluster swarm may have or leave out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClusterKind {
-    /// One node goes wrong, as it would alone.
+    /// A single-node fault.
     Node(Kind),
-    /// A node and everybody else do not hear each other.
+    /// A node is partitioned from all nodes and clients.
     Isolated,
-    /// A node and all other nodes do not hear each other; clients reach it.
+    /// A node is partitioned from the other nodes, but not from clients.
     Alone,
-    /// Two nodes do not hear each other.
+    /// Two nodes are partitioned from each other.
     Pair,
-    /// A node does not hear others, or is not heard.
+    /// A node is partitioned in one direction.
     OneWay,
-    /// Only the control plane of a node is cut.
+    /// Only a node's control plane is partitioned.
     Control,
-    /// A link comes and goes.
     Flapping,
-    /// A node stops for longer than every timeout, and goes on.
+    /// A node pauses beyond every timeout, then resumes.
     Zombie,
-    /// All nodes restart in good order, one after the other.
+    /// A rolling restart with clean shutdowns.
     Rolling,
     /// All machines lose power at once.
     AllPower,
-    /// Something happens to the leader of the controller quorum.
+    /// A fault hits the active controller.
     AtController,
-    /// Something happens to the leader of a partition.
+    /// A fault hits a partition leader.
     AtLeader,
-    /// Something happens at a decisive moment, and more soon after.
+    /// A sequence of faults starts during a state change.
     Ambush,
-    /// Little gets through to a node or from it, and late.
+    /// Traffic to or from a node is throttled and delayed.
     Jam,
-    /// What the present connections of a node carry comes late.
+    /// Traffic on a node's open connections is delayed.
     Stall,
 }
 
@@ -121,7 +120,7 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
     if stream.one_in(2) {
         scenario = scenario.operators(1);
     }
-    // A connection that went silent is given up well before the judgement.
+    // A silent connection must time out well before the final checks.
     scenario = scenario.property("replica.socket.timeout.ms", "3000");
     scenario = scenario.property("controller.socket.timeout.ms", "5000");
     scenario = with_timeouts(scenario, stream);
@@ -139,7 +138,7 @@ pub fn cluster_swarm(file: &str, name: &str, seed: u64) -> Scenario {
 const SESSION: &str = "broker.session.timeout.ms";
 const HEARTBEAT: &str = "broker.heartbeat.interval.ms";
 
-/// Shortens what decides how soon a failure is noticed, how soon the lead is given back and how much is taken at once, on most seeds.
+/// Reduces failure detection timeouts, the leader rebalance interval and fetch sizes, on most seeds.
 fn with_timeouts(scenario: Scenario, stream: &mut Stream) -> Scenario {
     if stream.one_in(5) {
         return scenario;
@@ -150,7 +149,7 @@ fn with_timeouts(scenario: Scenario, stream: &mut Stream) -> Scenario {
     let lag = stream.magnitude(500..=30_000);
     let election = stream.magnitude(500..=2_000);
     let fetch = stream.magnitude(1_000..=3_000);
-    // Followers that take a batch at a time stand at many places between where they were and the end.
+    // Small fetches leave followers at many intermediate offsets.
     let fetch_bytes = stream.magnitude(2_000..=200_000);
     let balance = stream.within(1..=5);
     let mut chosen = Vec::new();
@@ -167,7 +166,7 @@ fn with_timeouts(scenario: Scenario, stream: &mut Stream) -> Scenario {
             chosen.push((name, millis));
         }
     }
-    // A session shorter than the usual time between two heartbeats would end with each of them, faults or not.
+    // A session shorter than the default heartbeat interval would expire even without faults.
     let has = |wanted| chosen.iter().any(|(name, _)| *name == wanted);
     if has(SESSION) && !has(HEARTBEAT) {
         chosen.push((HEARTBEAT, heartbeat));
@@ -189,11 +188,11 @@ fn draw(nodes: usize, lasting_ms: u64, stream: &mut Stream) -> Plan {
             ClusterKind::Node(Kind::Crash),
         ]);
     }
-    // On most seeds many faults wait for a decisive moment: bugs that want two in the same round are found by these.
+    // On most seeds many faults wait for a state change, to find bugs that need two faults in one round.
     let ambushes = if stream.one_in(4) { 0 } else { 500 };
     let mut plan = Plan::default();
     let count = usize::try_from(stream.within(14..=32)).unwrap_or(14);
-    // Waves of faults leave quiet time between them, in which the cluster gets on its feet.
+    // The cluster recovers in the quiet time between waves of faults.
     let part = lasting_ms / u64::try_from(count).unwrap_or(1).max(1);
     let mut at = 0;
     while plan.faults.len() < count && at < lasting_ms {
@@ -287,7 +286,6 @@ fn add(kind: ClusterKind, nodes: usize, at: u64, stream: &mut Stream, plan: &mut
     }
 }
 
-/// A link between two nodes comes and goes.
 fn flap(node: usize, nodes: usize, at: u64, stream: &mut Stream, plan: &mut Plan) {
     let cuts = cuts(ClusterKind::Pair, node, nodes, stream);
     let mut at = at;
@@ -303,7 +301,7 @@ fn flap(node: usize, nodes: usize, at: u64, stream: &mut Stream, plan: &mut Plan
     }
 }
 
-/// When to strike a leader: at some time, or when it matters to it.
+/// Draws the trigger of a leader's fault: a time or a state change.
 fn at_leaders(node: usize, at: u64, stream: &mut Stream) -> Trigger {
     if !stream.one_in(3) {
         return Trigger::At(at);
@@ -316,7 +314,7 @@ fn at_leaders(node: usize, at: u64, stream: &mut Stream) -> Trigger {
     }
 }
 
-/// Something that happens to whoever has a role at that moment.
+/// Draws a fault for the node that has a role when it fires.
 pub(super) fn aimed(at: Aim, stream: &mut Stream) -> Fault {
     let fault = match stream.below(6) {
         0 | 1 => crash(0, stream),
@@ -384,7 +382,7 @@ pub(super) fn survival(stream: &mut Stream) -> Survival {
     ])
 }
 
-/// How many faults a plan has beside those drawn, of kinds that take effect at any moment.
+/// The number of extra faults per plan that take effect without waiting for an operation.
 const SURE_FAULTS: u64 = 12;
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ pub struct Nemesis {
     pub nodes: usize,
     /// How long faults may happen, milliseconds.
     pub lasting_ms: u64,
-    /// How many faults, at least and at most.
+    /// The minimum and maximum number of faults.
     pub faults: (u64, u64),
     /// The kinds to draw from.
     pub kinds: Vec<Kind>,
@@ -82,7 +82,7 @@ impl Nemesis {
         plan
     }
 
-    /// Adds faults that wait for nothing, over the whole time: what waits for a moment that never comes is no test.
+    /// Adds timed faults throughout the run, because event triggers may never fire.
     fn add_sure(&self, stream: &mut Stream, plan: &mut Plan) {
         let kinds = self.kinds.iter().copied().filter(|kind| kind.is_sure());
         let kinds: Vec<Kind> = kinds.collect();
@@ -136,7 +136,7 @@ impl Nemesis {
     }
 }
 
-/// How many faults a plan has that wait for nothing.
+/// The number of such timed faults per plan.
 const SURE_FAULTS: u64 = 15;
 
 /// Draws a whole swarm scenario: topics, sizes, clients, surroundings and plan.
@@ -194,12 +194,12 @@ fn with_topic(
     let partitions = i32::try_from(stream.within(1..=3)).unwrap_or(1);
     let mut scenario = scenario.topic(name, partitions, rule);
     if !stream.one_in(8) || name == "t0" {
-        // Clocks jump by days; a run whose writes are all refused tells little: the first topic takes any time.
+        // Clocks jump by days. The first topic accepts any timestamp, so that not all writes are rejected.
         let name = "message.timestamp.after.max.ms";
         scenario = scenario.config(name, &i64::MAX.to_string());
     }
     if stream.permille(800) {
-        // A batch that no segment holds is refused for good.
+        // A batch larger than a segment is always rejected.
         let bytes = batch + stream.magnitude(64..=65_536);
         scenario = scenario.config("internal.segment.bytes", &bytes.to_string());
     }
@@ -271,7 +271,7 @@ fn surroundings(stream: &mut Stream) -> Surroundings {
     }
 }
 
-/// Gives each of several nodes a clock of its own that may be wrong.
+/// Draws a clock skew for each node of a multi-node cluster.
 fn skew_nodes(surroundings: &mut Surroundings, nodes: usize, stream: &mut Stream) {
     if stream.one_in(3) {
         let skew = |_| i64::try_from(stream.magnitude(1..=100_000)).unwrap_or(0) - 50_000;
@@ -279,7 +279,7 @@ fn skew_nodes(surroundings: &mut Surroundings, nodes: usize, stream: &mut Stream
     }
 }
 
-/// Half of the faults wait for a decisive moment.
+/// Half of the faults wait for an event or a storage operation.
 fn trigger(kind: Kind, node: usize, at: u64, stream: &mut Stream) -> Trigger {
     if stream.one_in(2) {
         return Trigger::At(at);
@@ -456,7 +456,7 @@ fn link(stream: &mut Stream) -> LinkFault {
     }
 }
 
-/// Draws a plan that goes beyond what is promised: lying disks, wiped disks, damaged logs.
+/// Draws a plan beyond the fault budget: lying disks, wiped disks and corrupt logs.
 pub fn beyond(nodes: usize, lasting_ms: u64, budget: Budget, stream: &mut Stream) -> Plan {
     let mut plan = Plan::default();
     if !budget.beyond {

@@ -1,4 +1,4 @@
-//! Topics that are deleted and created anew in the swarm of several brokers: drawn from a stream of their own, beside the faults of a seed.
+//! Adds topic deletion and recreation to a cluster swarm, from a separate random stream.
 
 use super::{crash, power_loss};
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     random::{Stream, Streams},
 };
 
-/// Adds them to the plan of a seed; nothing on three of four seeds. Most often a broker is away meanwhile.
+/// Applies to one seed in four. Usually a broker is unreachable meanwhile.
 pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
     let mut stream = Streams::new(seed).stream("recreation-nemesis");
     if !stream.one_in(4) {
@@ -22,7 +22,7 @@ pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
             leave(stream.index(nodes), (at, away_ms), &mut stream, plan);
             ordered_at += stream.magnitude(1..=2_000);
         }
-        // A name may change hands several times while somebody is away.
+        // A topic may be recreated more than once during the broker's absence.
         for _ in 0..stream.within(1..=2) {
             let pause_ms = stream.magnitude(1..=1_000);
             push(plan, ordered_at, Fault::Recreate { place, pause_ms });
@@ -31,7 +31,7 @@ pub(super) fn add(seed: u64, nodes: usize, lasting_ms: u64, plan: &mut Plan) {
     }
 }
 
-/// Lets a broker be away: down, or unheard by all others.
+/// Takes a broker down, or partitions it from the others.
 fn leave(node: usize, (at, away_ms): (u64, u64), stream: &mut Stream, plan: &mut Plan) {
     let mut fault = match stream.below(4) {
         0 => {

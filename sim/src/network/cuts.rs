@@ -1,22 +1,22 @@
-//! Cuts and jams: from some ends to others, in one direction, nothing gets through for a while, or little and late.
+//! Temporary one-way network partitions and congestion.
 
 use serde::{Deserialize, Serialize};
 
 use super::End;
 use crate::time::SimTime;
 
-/// Some ends of connections.
+/// A set of network endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ends {
     /// One broker.
     Node(usize),
-    /// In a fault that is aimed at a broker: the one so many places after it, over again past the last. Nobody otherwise.
+    /// The broker this many indexes after an aimed fault's target, wrapping around. It matches nothing in other faults.
     After(usize),
     /// All brokers.
     Nodes,
     /// All clients.
     Clients,
-    /// Everybody.
+    /// All brokers and clients.
     All,
 }
 
@@ -32,27 +32,27 @@ impl Ends {
     }
 }
 
-/// What no longer gets through.
+/// A one-way network partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cut {
-    /// Who is not heard …
+    /// The blocked senders.
     pub from: Ends,
-    /// … by whom.
+    /// The receivers that they cannot reach.
     pub to: Ends,
-    /// Only on connections to this listener, whoever of the two ends made them: the control plane, say. On all if `None`.
+    /// Affects only connections to this listener, in either direction; `None` affects all.
     pub listener: Option<u16>,
 }
 
-/// How little gets through a jam, and how late.
+/// The delay and bandwidth of a congested path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Jam {
-    /// How many milliseconds longer each parcel takes.
+    /// The extra delay per packet, in milliseconds.
     pub by_ms: u64,
     /// Bytes per millisecond that a connection carries.
     pub bandwidth: u64,
 }
 
-/// What lies between some ends and others at the moment: cuts, or jams.
+/// The active network partitions or congestions, each with its end time.
 #[derive(Clone, Debug)]
 pub(super) struct Between<T>(Vec<(Cut, SimTime, T)>);
 
@@ -73,7 +73,7 @@ impl<T> Between<T> {
         self.0.clear();
     }
 
-    /// Returns what lies between two ends. What a machine says to itself leaves no machine.
+    /// Returns the faults on the path between two endpoints. Loopback traffic is never affected.
     pub(super) fn on_way(
         &self,
         now: SimTime,

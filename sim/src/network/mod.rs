@@ -1,10 +1,10 @@
-//! Connections: delay per direction, order within a connection, bandwidth, reset, refused, hanging, half-open and stalled, and cuts
-//! and jams that let nothing or little through in one direction.
+//! Simulates TCP connections: latency, bandwidth, resets, refused, hanging, half-open and stalled connections, one-way partitions
+//! and congestion.
 //!
-//! Bytes of one connection keep their order, as over TCP. What is late without bound is what a stalled connection carries: it comes when
-//! its sender has given it up, dialled anew and sent again, or when another incarnation has taken its place.
+//! Each connection preserves order. A stalled one can deliver arbitrarily late, after its sender has reconnected and retried, or
+//! restarted.
 //!
-//! Frames travel whole. The network decides when they arrive, never what they say; who is alive is the cluster's knowledge.
+//! Frames arrive whole and unmodified. The cluster, not the network, tracks which processes are alive.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,15 +22,15 @@ use cuts::Between;
 struct Lane {
     free_at: SimTime,
     last_arrival: SimTime,
-    /// What is sent vanishes, without a sign for either end.
+    /// Packets are dropped silently.
     muted: bool,
-    /// The receiver does not read: what arrives waits.
+    /// The receiver is not reading, so packets queue.
     paused: bool,
     held: VecDeque<Parcel>,
-    /// What is sent during a cut: the sender's system sends it again and again.
+    /// Packets sent during a network partition, which TCP keeps retransmitting.
     blocked: VecDeque<Parcel>,
     blocked_since: SimTime,
-    /// Packets of this connection are lost until then, as often as they are sent again.
+    /// All packets and retransmissions are lost until then.
     stalled_until: SimTime,
 }
 
@@ -43,7 +43,7 @@ struct Link {
     lanes: [Lane; 2],
     /// An end closed it, or its process or machine is gone.
     gone: [bool; 2],
-    /// Reset: nothing but the news of it arrives any more.
+    /// The connection was reset; only the reset is still delivered.
     broken: bool,
 }
 
@@ -59,14 +59,14 @@ pub struct Network {
     jams: Between<Jam>,
 }
 
-/// What became of a parcel at the end of its way.
+/// The result of a packet's arrival.
 #[derive(Debug)]
 pub enum Outcome {
     /// Hand it to this end.
     Deliver(End, Parcel),
-    /// It waits until the receiver reads on, or nobody is there to take it.
+    /// It is queued until the receiver resumes, or dropped because there is no receiver.
     Nothing,
-    /// The receiving process is gone: its machine, if it runs, answers with a reset.
+    /// The receiving process is gone. Its host, if it is up, responds with a reset.
     NobodyThere(End),
 }
 
@@ -85,7 +85,7 @@ impl Network {
         }
     }
 
-    /// Opens a connection to a listener; the knock is on its way, unless nothing gets through.
+    /// Opens a connection to a listener and sends the SYN, unless the path is blocked.
     pub fn dial(
         &mut self,
         now: SimTime,
@@ -109,7 +109,7 @@ impl Network {
         (link, sent.and_then(|(_, arrival)| arrival))
     }
 
-    /// Sends a parcel; returns when its last byte leaves and, unless it vanishes, when it arrives.
+    /// Sends a packet; returns when its last byte leaves and, unless it is dropped, when it arrives.
     pub fn send(
         &mut self,
         now: SimTime,
@@ -145,7 +145,7 @@ impl Network {
         Some((left, arrival))
     }
 
-    /// Takes a parcel at the end of its way.
+    /// Handles a packet's arrival.
     pub fn arrive(&mut self, arrival: Arrival) -> Outcome {
         let Arrival { link, to, what } = arrival;
         let Some(known) = self.links.get_mut(&link) else {
@@ -179,7 +179,7 @@ impl Network {
         }
     }
 
-    /// The receiver reads on; returns what waited, to arrive now.
+    /// Resumes reading; returns the queued packets for immediate delivery.
     pub fn resume(&mut self, link: LinkId, receiver: Side) -> Vec<Arrival> {
         let Some(known) = self.links.get_mut(&link) else {
             return Vec::new();
@@ -196,17 +196,17 @@ impl Network {
             .collect()
     }
 
-    /// An end closes a connection; returns the news for the other end.
+    /// Closes one end of a connection; returns the notification for the peer.
     pub fn close(&mut self, now: SimTime, link: LinkId, by: Side) -> Option<(SimTime, Arrival)> {
         let sent = self.send(now, link, by.other(), Parcel::Closed);
         self.forget(link, by);
         sent.and_then(|(_, arrival)| arrival)
     }
 
-    /// A process or machine is gone with all its connections; returns the news for their peers.
+    /// Drops all connections of a dead process or host; returns the notifications for its peers.
     ///
-    /// A dead process is noticed at once, by a reset that may overtake what it had sent; a dead machine only much later,
-    /// or when it is up again and answers with a reset.
+    /// Peers notice a dead process at once, by a reset that may overtake its data. They notice a dead host much later, or when it
+    /// returns and responds with a reset.
     pub fn lose(&mut self, now: SimTime, end: End, machine: bool) -> Vec<(SimTime, Arrival)> {
         let mut news = Vec::new();
         for (link, side) in self.sides_of(end) {
@@ -231,7 +231,7 @@ impl Network {
         news
     }
 
-    /// Resets all connections of an end: both ends learn it soon, and what is in flight is lost.
+    /// Resets all connections of an endpoint. Both sides are notified soon, and in-flight data is lost.
     pub fn reset(&mut self, now: SimTime, end: End) -> Vec<(SimTime, Arrival)> {
         let mut news = Vec::new();
         for id in self.links_of(end) {
@@ -256,7 +256,7 @@ impl Network {
         news
     }
 
-    /// What an end sends over its present connections vanishes from now on. Returns how many there are.
+    /// Silently drops an endpoint's future output on its open connections. Returns their number.
     pub fn mute(&mut self, end: End) -> usize {
         let links = self.sides_of(end);
         for (id, side) in &links {
@@ -272,19 +272,18 @@ impl Network {
         self.slow_until.insert(end, (until, by_nanos));
     }
 
-    /// Lets nothing through for a while.
+    /// Partitions the network until `until`.
     pub fn cut(&mut self, cut: Cut, until: SimTime) {
         self.cuts.add(cut, until, ());
     }
 
-    /// Lets little through for a while, and late.
+    /// Throttles and delays a path until `until`.
     pub fn jam(&mut self, now: SimTime, path: Cut, until: SimTime, jam: Jam) {
         self.jams.expire(now);
         self.jams.add(path, until, jam);
     }
 
-    /// Holds up for a while what the present connections of an end carry; those made from now on are well. Returns how many there
-    /// are.
+    /// Holds the traffic on an endpoint's open connections until `until`, and returns their number. New ones are unaffected.
     pub fn stall(&mut self, end: End, until: SimTime) -> usize {
         let links = self.links_of(end);
         for id in &links {
@@ -304,9 +303,9 @@ impl Network {
         }
     }
 
-    /// Sends on what was blocked by cuts and stalls that are over.
+    /// Retransmits the packets held by partitions and stalls that have ended.
     ///
-    /// When the sender's system tries again depends on how often it has tried in vain: up to as long as the cut lasted.
+    /// As with TCP's backoff, the retransmission may be delayed by up to the duration of the fault.
     pub fn release(&mut self, now: SimTime) -> Vec<(SimTime, Arrival)> {
         self.cuts.expire(now);
         let sides = [Side::Dialer, Side::Acceptor];
@@ -338,7 +337,7 @@ impl Network {
         arrivals
     }
 
-    /// Returns whether nothing gets through to an end of a connection.
+    /// Returns whether a network partition blocks traffic to one side of a connection.
     #[must_use]
     pub fn is_cut(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         self.links.get(&link).is_some_and(|link| {
@@ -348,7 +347,7 @@ impl Network {
         })
     }
 
-    /// Whether nothing gets through to an end of a connection, for whatever reason.
+    /// Whether any fault blocks traffic to one side of a connection.
     fn is_stopped(&self, now: SimTime, link: LinkId, to: Side) -> bool {
         let is_stalled = |link: &Link| link.lanes[to.index()].stalled_until > now;
         self.links.get(&link).is_some_and(is_stalled) || self.is_cut(now, link, to)
@@ -372,7 +371,7 @@ impl Network {
         Some(&mut self.links.get_mut(&link)?.lanes[to.index()])
     }
 
-    /// Ends what was arranged for a while, and slow parcels.
+    /// Ends all temporary faults and random slow packets.
     pub fn heal(&mut self) {
         self.slow_until.clear();
         self.cuts.clear();
@@ -449,7 +448,7 @@ impl Network {
         }
     }
 
-    /// Draws when a parcel arrives: in order within its direction, at the pace of the link.
+    /// Draws a packet's arrival time, respecting order and bandwidth.
     fn travel(&mut self, now: SimTime, link: LinkId, to: Side, size: usize) -> SimTime {
         let (low, high) = self.profile.delay;
         let mut delay = self.stream.within(low..=high);
@@ -481,7 +480,7 @@ impl Network {
     }
 }
 
-/// Systems try again at least so often.
+/// The maximum retransmission backoff.
 const RETRY_NANOS_MAX: u64 = 120_000_000_000;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What travels between two ends, and what the way there is like.
+//! Packets, endpoints and link characteristics.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::time::SimTime;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// Where a connection ends.
+/// A network endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum End {
     /// A broker.
@@ -20,9 +20,9 @@ pub enum End {
 /// One of the two ends of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Side {
-    /// Who opened it.
+    /// The side that connected.
     Dialer,
-    /// Who accepted it.
+    /// The side that accepted.
     Acceptor,
 }
 
@@ -44,23 +44,23 @@ impl Side {
     }
 }
 
-/// Something on its way to one end of a connection.
+/// A packet in flight to one side of a connection.
 #[derive(Clone, Debug)]
 pub struct Arrival {
     /// The connection.
     pub link: LinkId,
     /// The end it travels to.
     pub to: Side,
-    /// What it is.
+    /// The packet's content.
     pub what: Parcel,
 }
 
-/// What travels over a connection.
+/// A unit of delivery on a connection.
 #[derive(Clone, Debug)]
 pub enum Parcel {
-    /// The dialer knocks, at this listener.
+    /// A connection request (SYN) to this listener.
     Knock(u16),
-    /// The acceptor answered.
+    /// The connection was accepted.
     Opened,
     /// A frame, without its length prefix, and when it left.
     Frame(Bytes, Stamp),
@@ -82,9 +82,9 @@ pub struct Stamp {
 pub struct LinkProfile {
     /// Shortest and longest usual delay of one direction.
     pub delay: (u64, u64),
-    /// How many in a thousand parcels take longer …
+    /// The share of slow packets, per thousand.
     pub slow_permille: u32,
-    /// … by at most this.
+    /// The maximum extra delay of a slow packet.
     pub slow_nanos: u64,
     /// Bytes per millisecond.
     pub bandwidth: u64,

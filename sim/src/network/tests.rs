@@ -1,4 +1,4 @@
-//! The network alone.
+//! Tests the network model without a cluster.
 
 use bytes::Bytes;
 

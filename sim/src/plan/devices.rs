@@ -10,35 +10,35 @@ use crate::glob::Glob;
 pub enum PlannedDiskFault {
     /// Syncs of matching files fail.
     FailSync {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
     },
     /// Writes to matching files fail.
     FailWrite {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
         /// No space left, or a device error.
         no_space: bool,
-        /// Some first bytes are written before the error.
+        /// Whether a prefix is written before the error.
         short: bool,
     },
     /// Reads of matching files fail.
     FailRead {
-        /// Which files.
+        /// The files to match.
         file: Glob,
-        /// How many times.
+        /// The number of failures.
         times: u32,
     },
     /// A write is acknowledged and goes nowhere.
     LoseWrite {
-        /// Which files.
+        /// The files to match.
         file: Glob,
     },
-    /// Syncs lie.
+    /// Fsyncs succeed without making anything durable.
     Lie {
         /// For how long, milliseconds.
         for_ms: u64,
@@ -50,7 +50,7 @@ pub enum PlannedDiskFault {
         /// Whether only syncs stall.
         syncs_only: bool,
     },
-    /// The disk has only so much room left.
+    /// The disk's free space is limited.
     Full {
         /// Bytes left.
         room: u64,
@@ -121,7 +121,7 @@ pub enum ClockFault {
 pub enum LinkFault {
     /// All connections are reset; frames in flight are lost in both directions.
     Reset,
-    /// All connections lose what goes out, without a sign; the peers learn nothing.
+    /// All connections silently drop outgoing data.
     HalfOpen,
     /// New connections are refused.
     Refuse {
@@ -133,8 +133,7 @@ pub enum LinkFault {
         /// For how long, milliseconds.
         for_ms: u64,
     },
-    /// What the present connections carry is held up, in both directions; new ones are well. It comes late: after its sender has given
-    /// it up and sent it again, or to another incarnation's surprise.
+    /// Traffic on open connections is held in both directions; new connections work. It may arrive after a retry or a restart.
     Stall {
         /// For how long, milliseconds.
         for_ms: u64,

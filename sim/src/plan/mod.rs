@@ -1,4 +1,4 @@
-//! The fault plan as data: what goes wrong, and when. Drawn from a seed, but replayable and editable without it.
+//! The fault plan: faults and their triggers. It is drawn from a seed, but can be edited and replayed without it.
 
 mod devices;
 
@@ -18,23 +18,23 @@ use crate::{
     network::{Cut, Jam},
 };
 
-/// Everything that will go wrong in a run.
+/// All faults of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
     /// The faults; each fires at most once.
     pub faults: Vec<PlannedFault>,
 }
 
-/// One fault and its moment.
+/// A fault and its trigger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedFault {
     /// When it happens.
     pub when: Trigger,
-    /// What happens.
+    /// The fault to inject.
     pub what: Fault,
 }
 
-/// Something that goes wrong.
+/// A fault that the simulator can inject.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fault {
     /// The process dies; its page cache stays. It starts again after a while.
@@ -50,24 +50,24 @@ pub enum Fault {
         node: usize,
         /// How long it stays down, milliseconds.
         down_ms: u64,
-        /// What of the unsynced bytes survives.
+        /// Which unsynced data survives.
         survival: Survival,
     },
     /// All machines lose power at once.
     PowerLossAll {
         /// How long they stay down, milliseconds.
         down_ms: u64,
-        /// What of the unsynced bytes survives.
+        /// Which unsynced data survives.
         survival: Survival,
     },
-    /// The process stops and goes on later, none the wiser.
+    /// The process freezes and later resumes, as with SIGSTOP.
     Pause {
         /// The node.
         node: usize,
         /// For how long, milliseconds.
         for_ms: u64,
     },
-    /// The process gets little of its processor: what arrives waits until what came before is handled.
+    /// The process is starved of CPU, so its inputs queue.
     Starve {
         /// The node.
         node: usize,
@@ -76,12 +76,12 @@ pub enum Fault {
         /// For how long, milliseconds.
         for_ms: u64,
     },
-    /// A node starts for the first time that the scenario held back.
+    /// Starts a node that the scenario held back.
     Join {
         /// The node.
         node: usize,
     },
-    /// The broker is asked to stop in good order, and starts again after a while.
+    /// The broker shuts down cleanly and restarts later.
     CleanStop {
         /// The node.
         node: usize,
@@ -95,76 +95,76 @@ pub enum Fault {
         /// How long it stays down, milliseconds.
         down_ms: u64,
     },
-    /// The node crashes, a file of its goes bad, and it starts again.
+    /// The node stops, one of its files is corrupted, and it restarts.
     Damage {
         /// The node.
         node: usize,
-        /// In what way.
+        /// The kind of corruption.
         damage: Damage,
         /// The files to draw from.
         file: Glob,
         /// How long it stays down, milliseconds.
         down_ms: u64,
-        /// Whether it is stopped in good order before.
+        /// Whether it shuts down cleanly instead of crashing.
         clean: bool,
     },
     /// A disk fault that waits for its operations.
     Disk {
         /// The node.
         node: usize,
-        /// What.
+        /// The kind of disk fault.
         fault: PlannedDiskFault,
     },
-    /// A clock goes wrong.
+    /// A fault of a node's clocks.
     Clock {
         /// The node.
         node: usize,
-        /// How.
+        /// The kind of clock fault.
         fault: ClockFault,
     },
-    /// Connections of a node go wrong.
+    /// A fault of a node's connections.
     Link {
         /// The node.
         node: usize,
-        /// How.
+        /// The kind of connection fault.
         fault: LinkFault,
     },
-    /// Something happens to whoever has a role when its moment comes.
+    /// Injects a fault into the node that has a role when the trigger fires.
     Aimed {
         /// The role.
         at: Aim,
-        /// What, with any node in it.
+        /// The fault; its node is replaced by the target.
         fault: Box<Self>,
     },
-    /// Nothing gets through in one direction.
+    /// A one-way network partition.
     Cut {
-        /// From whom to whom.
+        /// The blocked path.
         cut: Cut,
         /// For how long, milliseconds.
         for_ms: u64,
     },
-    /// Little gets through in one direction, and late.
+    /// One-way congestion: traffic is throttled and delayed.
     Jam {
-        /// From whom to whom.
+        /// The congested path.
         path: Cut,
-        /// How little, and how late.
+        /// Its delay and bandwidth.
         jam: Jam,
         /// For how long, milliseconds.
         for_ms: u64,
     },
-    /// An operator asks for something.
+    /// An admin client performs an operation.
     Ordered {
-        /// What.
+        /// The admin operation.
         order: Order,
     },
-    /// An operator deletes the topic of a partition and creates it anew under its name.
+    /// An admin client deletes and recreates a partition's topic.
     Recreate {
-        /// The partition, by its place in the scenario; counted over again past the last one.
+        /// The partition's index in the scenario, modulo the partition count.
         place: usize,
-        /// How long the name is nobody's, milliseconds.
+        /// The time between deletion and creation, in milliseconds.
         pause_ms: u64,
     },
-    /// Producers send nothing; what is under way comes to its end.
+    /// Producers pause; in-flight requests complete.
     Lull {
         /// For how long, milliseconds.
         for_ms: u64,
@@ -222,7 +222,7 @@ pub enum Fault {
     Corrupt {
         /// The node.
         node: usize,
-        /// In what way.
+        /// The kind of corruption.
         damage: Damage,
         /// The files to draw from.
         file: Glob,
@@ -251,7 +251,7 @@ pub enum Fault {
         seen_max: u64,
         /// The delay, in microseconds.
         after_us: u64,
-        /// What, with any node in it.
+        /// The fault; its node is replaced by the target.
         fault: Box<Self>,
     },
     /// Waits until a member of the share group next sends an acknowledgement, then so many microseconds, then injects the fault.
@@ -269,7 +269,7 @@ pub(crate) const RECREATION: &str = "recreation";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 impl Fault {
-    /// Returns the kind, as it is counted.
+    /// Returns the counter name.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -387,7 +387,7 @@ impl Plan {
         })
     }
 
-    /// Returns whether a topic is created anew.
+    /// Returns whether the plan recreates a topic.
     #[must_use]
     pub fn recreates(&self) -> bool {
         let mut faults = self.faults.iter();
@@ -405,11 +405,11 @@ impl Plan {
         text
     }
 
-    /// Reads a plan: one fault a line, empty lines and lines that begin with `#` left out.
+    /// Parses a plan with one fault per line, skipping empty lines and `#` comments.
     ///
     /// # Errors
     ///
-    /// Names the line that is no fault.
+    /// Returns the invalid line.
     pub fn from_text(text: &str) -> Result<Self, PlanError> {
         let mut faults = Vec::new();
         for (line, text) in (1..).zip(text.lines()) {
@@ -424,7 +424,7 @@ impl Plan {
     }
 }
 
-/// A line of a plan is no fault.
+/// An invalid line in a plan.
 #[derive(Debug, thiserror::Error)]
 #[error("line {line} of the plan is no fault: {source}")]
 pub struct PlanError {

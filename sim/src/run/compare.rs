@@ -10,9 +10,9 @@ use crate::{engine::first_difference, node::Release, scenario::Scenario};
 pub struct Difference {
     /// Its number.
     pub step: u64,
-    /// What it was in the first run.
+    /// The event in the first run.
     pub first: String,
-    /// What it was in the second.
+    /// The event in the second run.
     pub second: String,
 }
 

@@ -27,10 +27,10 @@ use crate::{
     },
 };
 
-/// How closely a run is watched. Nothing of it changes the run.
+/// Checking and tracing options. None of them changes the run.
 #[derive(Clone, Copy, Debug)]
 pub struct Watch {
-    /// Whether checkers look on.
+    /// Whether checkers are enabled.
     pub checkers: bool,
     /// How many lines of the trace are kept.
     pub trace_lines: usize,
@@ -70,12 +70,11 @@ impl Watch {
     }
 }
 
-/// Runs a scenario.
 pub(crate) fn run(scenario: &Scenario, seed: u64, release: &Release, watch: &Watch) -> Report {
     run_around(scenario, seed, release, watch, |cluster, _| cluster)
 }
 
-/// Runs a scenario whose fault phase ends with `extension`, which is also told whether the set-up succeeded.
+/// Runs a scenario whose fault phase ends with `extension`, which receives whether the set-up succeeded.
 pub(crate) fn run_around(
     scenario: &Scenario,
     seed: u64,
@@ -136,7 +135,7 @@ pub(crate) fn run_around(
     Report { plan, ..report }
 }
 
-/// Repeats each kind of audit in the plan. It follows the judgement, because an audit may delete records.
+/// Repeats each kind of audit in the plan. It follows the final checks, because an audit may delete records.
 fn audit(cluster: &mut Cluster, scenario: &Scenario) {
     if failed(cluster) || !cluster.jury().ghost().is_whole() {
         return;
@@ -216,7 +215,7 @@ fn set_up(cluster: &mut Cluster, scenario: &Scenario, streams: Streams) -> bool 
 fn work(cluster: &mut Cluster, scenario: &Scenario, streams: Streams, targets: &[Target]) {
     cluster.enter(Phase::Safety);
     cluster.set_plan(scenario.plan.clone());
-    // Where a topic may be created anew, its name does not say which one is meant.
+    // The name of a recreated topic is ambiguous.
     let by_id = scenario.plan.recreates();
     let mut number = 0;
     for producers in &scenario.producers {
@@ -355,7 +354,7 @@ fn drain(
             cluster.is_idle(*reader) || is_lost
         })
     });
-    // What can be read of partitions that nobody writes to any more is read all the same.
+    // Partitions that no longer accept writes are still read as far as possible.
     let limit = cluster.now().plus_millis(LOST_MS);
     cluster.run(limit, |cluster| {
         readers.iter().all(|(_, reader)| cluster.is_idle(*reader))
@@ -418,7 +417,7 @@ fn failed(cluster: &Cluster) -> bool {
     !cluster.jury().findings().failed.is_empty()
 }
 
-/// How long readers have for partitions of which nothing is demanded.
+/// The time limit for reading partitions that have no guarantee left.
 const LOST_MS: u64 = 10_000;
 
 /// Covers several elections, in which wiped voters could bootstrap a second cluster.

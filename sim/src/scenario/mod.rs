@@ -1,4 +1,4 @@
-//! A scenario: what is set up, what works on it, and what goes wrong. A run of it is a pure function of it and a seed.
+//! Describes a cluster, its workload and its faults. A run is a pure function of a scenario and a seed.
 
 mod applications;
 mod limits;
@@ -32,21 +32,21 @@ use crate::{
     workload::{Target, TopicPlan},
 };
 
-/// Which of Kafka's settings decides when a copy counts.
+/// A topic's flush policy: when a replica may acknowledge a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Rule {
-    /// `flush.messages=1`: when it is flushed.
+    /// `flush.messages=1`: after the fsync.
     Durable,
-    /// Any other value: when it is written.
+    /// Any other value: after the write to the page cache.
     Replicated,
 }
 
 /// Producers of one kind.
 #[derive(Clone, Debug)]
 pub struct Producers {
-    /// How many.
+    /// The number of producers.
     pub count: usize,
-    /// How sure they want to be.
+    /// The `acks` setting.
     pub acks: Acks,
     /// Records of a batch.
     pub records: (u64, u64),
@@ -54,14 +54,14 @@ pub struct Producers {
     pub padding: (u64, u64),
     /// Milliseconds between batches.
     pub pause_ms: (u64, u64),
-    /// Requests under way at once.
+    /// The maximum number of in-flight requests.
     pub in_flight: usize,
-    /// Whether they send again what is unknown.
+    /// Whether they retry writes with an unknown outcome.
     pub retries: bool,
 }
 
 impl Producers {
-    /// Some producers of the usual kind.
+    /// Creates `count` producers with default settings.
     #[must_use]
     pub const fn new(count: usize, acks: Acks) -> Self {
         Self {
@@ -76,7 +76,7 @@ impl Producers {
     }
 }
 
-/// What a run is made of.
+/// The cluster, workload and faults of a run.
 #[derive(Clone, Debug)]
 pub struct Scenario {
     /// File and name of the test, for the line that replays it.
@@ -84,7 +84,7 @@ pub struct Scenario {
     pub(crate) brokers: usize,
     /// How many of the brokers are voters; all if `None`.
     pub(crate) voters: Option<usize>,
-    /// Nodes that start later: a new broker, or one that bears the id of another node.
+    /// Nodes that start later: a new broker, or one that duplicates another node's id.
     late: Vec<Option<usize>>,
     racks: Vec<String>,
     pub(crate) properties: BTreeMap<String, String>,
@@ -103,7 +103,7 @@ pub struct Scenario {
     pub(crate) safety_ms: u64,
     pub(crate) least_acknowledged: u64,
     pub(crate) patience_ms: u64,
-    /// How long a cluster of several brokers is left alone before it is judged.
+    /// The quiet time of a multi-broker cluster before the final checks.
     pub(crate) calm_ms: u64,
     pub(crate) drain_ms: u64,
     pub(crate) planted: PlantedSet,
@@ -167,15 +167,14 @@ impl Scenario {
         self
     }
 
-    /// Holds a new broker back, no voter of the controller quorum, until [`Fault::Join`] starts it. It is the next node.
+    /// Adds a broker-only node at the next index. [`Fault::Join`] starts it.
     #[must_use]
     pub fn late_broker(mut self) -> Self {
         self.late.push(None);
         self
     }
 
-    /// Holds a second node back that was set up as another one was, `node.id` included, until [`Fault::Join`] starts it on an empty disk. It
-    /// is the next node.
+    /// Adds a node at the next index with the config and `node.id` of `node`. [`Fault::Join`] starts it on an empty disk.
     #[must_use]
     pub fn double_of(mut self, node: usize) -> Self {
         self.late.push(Some(node));
@@ -191,15 +190,14 @@ impl Scenario {
         self.brokers + self.late.len()
     }
 
-    /// Puts brokers into racks, one after the other and over again (`broker.rack`).
+    /// Assigns `broker.rack` round robin.
     #[must_use]
     pub fn racks(mut self, racks: &[&str]) -> Self {
         self.racks = racks.iter().map(|rack| (*rack).to_owned()).collect();
         self
     }
 
-    /// Keeps so many copies of the topic added last, and commits what at least `min_isr` of them have
-    /// (`min.insync.replicas`).
+    /// Sets the replication factor and `min.insync.replicas` of the topic added last.
     ///
     /// # Panics
     ///
@@ -235,7 +233,7 @@ impl Scenario {
         self
     }
 
-    /// What is promised is what the weakest topic promises.
+    /// Derives the fault budget from the topic with the weakest guarantee.
     fn weigh(&mut self) {
         let topics = self.topics.iter();
         self.budget.durable = topics.clone().all(|(_, rule)| *rule == Rule::Durable);
@@ -280,21 +278,21 @@ impl Scenario {
         self
     }
 
-    /// Adds operators, who have preferred leaders elected and change harmless settings.
+    /// Adds admin clients that request preferred leader elections and change harmless configs.
     #[must_use]
     pub const fn operators(mut self, count: usize) -> Self {
         self.operators += count;
         self
     }
 
-    /// Lets clients work, and faults happen, for so long.
+    /// Sets the duration of the workload and its faults.
     #[must_use]
     pub const fn lasting_ms(mut self, millis: u64) -> Self {
         self.safety_ms = millis;
         self
     }
 
-    /// Lets clients go on, if fewer writes were acknowledged by then, until so many were, but no longer than `patience_ms`.
+    /// Extends the workload until `writes` writes are acknowledged, within a limit of `patience_ms`.
     #[must_use]
     pub const fn at_least_acknowledged(mut self, writes: u64, patience_ms: u64) -> Self {
         self.least_acknowledged = writes;
@@ -322,7 +320,7 @@ impl Scenario {
         self
     }
 
-    /// Lets faults go beyond what is promised to be survived.
+    /// Allows faults beyond the fault budget.
     #[must_use]
     pub const fn beyond_budget(mut self) -> Self {
         self.budget.beyond = true;
@@ -343,19 +341,19 @@ impl Scenario {
         self
     }
 
-    /// Runs it.
+    /// Runs the scenario with a seed.
     #[must_use]
     pub fn run(&self, seed: u64, release: &Release) -> Report {
         run::run(self, seed, release, &run::Watch::default())
     }
 
-    /// Runs it, watched in a certain way.
+    /// Like [`Self::run`], with checking and tracing options.
     #[must_use]
     pub fn run_watched(&self, seed: u64, release: &Release, watch: &run::Watch) -> Report {
         run::run(self, seed, release, watch)
     }
 
-    /// Makes its cluster, to be driven by hand: nodes start, topics are made, clients and faults are the caller's.
+    /// Starts the nodes and creates the topics. The caller adds clients and faults, and drives the cluster.
     ///
     /// # Panics
     ///
@@ -414,7 +412,7 @@ impl Scenario {
     }
 
     pub(crate) fn seats(&self, release: &Release) -> Vec<(Seat, Release)> {
-        // A double is set up as its original, at an address of its own.
+        // A duplicate node has its original's config, but its own address.
         let seat = |node, original, is_late| Seat {
             id: node_id(original),
             config: BrokerConfig {
@@ -453,7 +451,7 @@ impl Scenario {
             advertised_port: CLIENT_PORT,
             kind: Kind::Broker,
         }];
-        // A node alone talks to itself without a connection.
+        // A single node reaches its controller without a connection.
         if self.nodes() > 1 && is_voter {
             listeners.push(controller_listener(node));
         }
@@ -472,7 +470,6 @@ impl Scenario {
     }
 }
 
-/// Where the other voters are served.
 fn controller_listener(node: usize) -> Listener {
     Listener {
         name: "CONTROLLER".to_owned(),
@@ -485,9 +482,9 @@ fn controller_listener(node: usize) -> Listener {
 const CLIENT_PORT: u16 = 9092;
 const CONTROLLER_PORT: u16 = 9093;
 const SASL_PORT: u16 = 9094;
-/// The position of the listener of clients and other replicas among a broker's listeners: what a cut of the data plane names.
+/// The index of the listener for clients and replication, for partitioning the data plane.
 pub const DATA_PLANE: u16 = 0;
-/// The position of the controller listener among a broker's listeners: what a cut of the control plane names.
+/// The index of the controller listener, for partitioning the control plane.
 pub const CONTROL_PLANE: u16 = 1;
 
 fn node_id(node: usize) -> NodeId {

@@ -139,7 +139,7 @@ pub(super) fn without_incarnation(name: &str) -> String {
     }
 }
 
-/// Returns the place of the first partition that `text` names.
+/// Returns the index of the first partition that `text` names.
 pub(super) fn named_partition(text: &str, names: &Names) -> Option<usize> {
     text.split(|c: char| !c.is_alphanumeric() && !"._-~".contains(c))
         .find_map(|word| names.partitions.iter().position(|name| name == word))

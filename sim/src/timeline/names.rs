@@ -15,7 +15,7 @@ pub(super) const METADATA: &str = "__cluster_metadata-0";
 pub(crate) struct Names {
     /// By node index.
     pub(super) brokers: Vec<NodeId>,
-    /// By place.
+    /// By partition index.
     pub(super) partitions: Vec<String>,
 }
 
@@ -37,7 +37,7 @@ impl Names {
         }
     }
 
-    /// Wraps around, as the places in a plan do.
+    /// Wraps around, as partition indexes in a plan do.
     pub(super) fn partition(&self, place: usize) -> String {
         match place.checked_rem(self.partitions.len()) {
             Some(place) => self.partitions[place].clone(),

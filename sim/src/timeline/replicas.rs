@@ -40,7 +40,7 @@ pub(super) struct History {
     pub(super) isr: Vec<Isr>,
 }
 
-/// Histories by place; `None` is the metadata log.
+/// Histories by partition index; `None` is the metadata log.
 #[derive(Clone, Debug)]
 pub(crate) struct Replicas(pub(super) BTreeMap<Option<usize>, History>);
 

@@ -1,4 +1,4 @@
-//! What operators ask, as frames, and what they are answered.
+//! Encodes admin requests and decodes their responses.
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -13,7 +13,7 @@ use seedlog_core::{
 use super::wire::{Target, Versions, decode, frame};
 
 impl Versions {
-    /// Has a leader of a partition elected: the preferred replica, or whoever is there.
+    /// Encodes a preferred or unclean ElectLeaders request.
     pub(super) fn elect(self, correlation: i32, target: &Target, unclean: bool) -> Bytes {
         let request = ElectLeadersRequestData {
             election_type: if unclean { UNCLEAN } else { PREFERRED },
@@ -40,7 +40,6 @@ impl Versions {
         Ok(partition.error_code)
     }
 
-    /// Deletes a topic by its id.
     pub(super) fn delete_topic(self, correlation: i32, topic_id: Uuid) -> Bytes {
         let request = DeleteTopicsRequestData {
             topics: vec![DeleteTopicState {
@@ -61,7 +60,6 @@ impl Versions {
         Ok(topic.error_code)
     }
 
-    /// Changes a setting of a topic.
     pub(super) fn configure(
         self,
         correlation: i32,
@@ -96,13 +94,13 @@ impl Versions {
     }
 }
 
-/// The version of DeleteTopics that workloads speak: the first that knows ids.
+/// The first DeleteTopics version with topic ids.
 const DELETE_TOPICS: i16 = 6;
-/// The version of ElectLeaders that workloads speak, and its types of election.
+/// The ElectLeaders version and election types.
 const ELECT_LEADERS: i16 = 2;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// The version of IncrementalAlterConfigs that workloads speak, its type of a topic and its operation that sets.
+/// The IncrementalAlterConfigs version, the topic resource type and the SET operation.
 const ALTER_CONFIGS: i16 = 1;
 const TOPIC: i8 = 2;
 const SET: i8 = 0;

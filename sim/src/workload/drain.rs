@@ -36,7 +36,7 @@ enum Job {
 }
 
 impl Drain {
-    /// Makes a reader of one partition; its place decides which of the nodes it asks first.
+    /// Creates a reader of one partition, whose index selects the bootstrap node.
     #[must_use]
     pub fn new(nodes: usize, target: Target, mut stream: Stream) -> Self {
         let versions = Versions::for_nodes(nodes, &mut stream);
@@ -96,7 +96,7 @@ impl Drain {
         Ok(())
     }
 
-    /// Notes something about the topic that has the name by now.
+    /// Records a history entry for the topic's current incarnation.
     fn note(&mut self, note: Note) {
         let topic_id = self.router.found(0).map(|found| found.topic_id);
         self.router.note_on(topic_id, note);
@@ -125,7 +125,7 @@ impl Drain {
         self.next_at = now.instant.plus_millis(100);
     }
 
-    /// Whether the next question can be asked.
+    /// Whether the next request can be sent.
     fn is_free(&self) -> bool {
         self.router.is_ready(0) && self.router.working() == 0
     }

@@ -1,4 +1,4 @@
-//! An errand: one run of an operator's tool, which asks until it is done, or cannot be.
+//! Runs one admin operation, retrying until it succeeds or fails permanently.
 
 use seedlog_core::time::{Instant, Now};
 
@@ -13,20 +13,20 @@ use crate::{
     random::Stream,
 };
 
-/// The client that carries out one order. It asks any node: what only the controller decides is forwarded to it.
+/// The client for one admin operation. It sends to any broker, which forwards to the controller.
 #[derive(Debug)]
 pub struct Errand {
     order: Order,
     versions: Versions,
     router: Router<()>,
     next_at: Instant,
-    /// When it is given up; known from the start on.
+    /// The overall deadline, set when the client starts.
     ends_at: Option<Instant>,
     is_done: bool,
 }
 
 impl Errand {
-    /// Takes an order about a partition; `number` decides which of the nodes is asked first.
+    /// Creates the client; `number` selects the bootstrap node.
     #[must_use]
     pub fn new(
         number: usize,
@@ -66,7 +66,7 @@ impl Errand {
                 if DECIDED.contains(&code) {
                     self.note(Note::Declined { place, order, code });
                 }
-                // What is not so yet may be so soon: a replica that is not in sync, a controller that is not there.
+                // Retry transient errors, such as a replica outside the ISR or a missing controller.
                 self.is_done = code != UNKNOWN && !is_retriable(code);
                 let pause = self.router.stream().within(10..=100);
                 self.next_at = now.instant.plus_millis(pause);
@@ -78,7 +78,7 @@ impl Errand {
         }
     }
 
-    /// Notes something about the topic that has the name now.
+    /// Records a history entry for the topic's current incarnation.
     fn note(&mut self, note: Note) {
         let topic_id = self.router.found(0).map(|found| found.topic_id);
         self.router.note_on(topic_id, note);
@@ -149,11 +149,11 @@ impl Client for Errand {
     }
 }
 
-/// The outcome of a lost connection; no code of the protocol.
+/// A pseudo error code for a disconnect.
 const UNKNOWN: i16 = -2;
-/// Errors by which the controller says that it has looked and does nothing: INVALID_CONFIG, PREFERRED_LEADER_NOT_AVAILABLE,
+/// Errors that guarantee that the controller changed nothing: INVALID_CONFIG, PREFERRED_LEADER_NOT_AVAILABLE,
 /// ELIGIBLE_LEADERS_NOT_AVAILABLE, ELECTION_NOT_NEEDED.
 const DECIDED: &[i16] = &[40, 80, 83, 84];
-/// How long an operator waits for one answer, and how long for success.
+/// The timeouts of one request and of the whole operation.
 const LIMIT_MS: u64 = 10_000;
 const PATIENCE_MS: u64 = 30_000;

@@ -1,7 +1,7 @@
-//! Workloads: clients that write and read over the wire, and note what they asked and were told.
+//! Clients that produce and consume over the wire, and record their requests and responses.
 //!
-//! They speak Kafka's protocol by the wire crate and nothing of the code under test, retry as Kafka's clients do, and never
-//! carry a value twice. The exception is `shipped`, which puts Seedlog's own client machines under test.
+//! They share only the wire crate with the code under test, retry as Kafka's clients do, and never reuse a value. The exception is
+//! `shipped`, which tests Seedlog's own client state machines.
 
 mod admin;
 mod audit;

@@ -1,4 +1,4 @@
-//! An operator: has preferred leaders elected and changes harmless settings while everything else goes on.
+//! A background admin client that requests preferred leader elections and changes harmless configs.
 
 use seedlog_core::time::{Instant, Now};
 
@@ -12,7 +12,7 @@ use crate::{
     random::Stream,
 };
 
-/// The operator's client. It asks any node: what only the controller decides is forwarded to it.
+/// The background admin client. It sends to any broker, which forwards to the controller.
 #[derive(Debug)]
 pub struct Operator {
     versions: Versions,
@@ -28,7 +28,7 @@ enum Job {
 }
 
 impl Operator {
-    /// Makes an operator; `number` decides which of the nodes it asks first.
+    /// Creates the client; `number` selects the bootstrap node.
     #[must_use]
     pub fn new(number: usize, nodes: usize, targets: Vec<Target>, mut stream: Stream) -> Self {
         let versions = Versions::for_nodes(nodes, &mut stream);
@@ -44,7 +44,7 @@ impl Operator {
         let News::Answer(job, bytes) = news else {
             return;
         };
-        // Whether it worked out shows in what leaders do; what counts here is that the answer can be read.
+        // The effect shows in the leaders' behaviour. Here the response only has to decode.
         let read = match job {
             Job::Elect => self.versions.elected(&bytes),
             Job::Configure => self.versions.configured(&bytes),
@@ -114,5 +114,5 @@ impl Client for Operator {
     }
 }
 
-/// An operator's patience (`request.timeout.ms` of its tools).
+/// The admin tools' `request.timeout.ms`.
 const LIMIT_MS: u64 = 30_000;

@@ -1,4 +1,4 @@
-//! A producer without idempotence: unique values, several acks settings, retries of what is unknown.
+//! A non-idempotent producer that writes unique values with any `acks` setting, and can retry.
 
 use std::collections::VecDeque;
 
@@ -16,12 +16,12 @@ use crate::{
     random::Stream,
 };
 
-/// How a producer behaves.
+/// A producer's settings.
 #[derive(Clone, Debug)]
 pub struct ProducerProfile {
-    /// Where it writes.
+    /// The partitions to write to.
     pub targets: Vec<Target>,
-    /// How sure it wants to be.
+    /// The `acks` setting.
     pub acks: Acks,
     /// Records of a batch.
     pub records: (u64, u64),
@@ -29,15 +29,15 @@ pub struct ProducerProfile {
     pub padding: (u64, u64),
     /// Milliseconds between batches.
     pub pause_ms: (u64, u64),
-    /// Requests under way at once (`max.in.flight.requests.per.connection`).
+    /// `max.in.flight.requests.per.connection`.
     pub in_flight: usize,
     /// `request.timeout.ms`.
     pub request_timeout_ms: u64,
-    /// `delivery.timeout.ms`: after so long it gives a batch up.
+    /// `delivery.timeout.ms`.
     pub delivery_timeout_ms: u64,
-    /// Whether it sends again what was refused or is unknown.
+    /// Whether it retries rejected and indeterminate writes.
     pub retries: bool,
-    /// Whether it names topics by their ids. What was for a topic that is gone is then given up, and not written to one that has its name.
+    /// Whether it uses topic ids. Batches for a deleted topic are then dropped instead of written to its successor.
     pub by_id: bool,
 }
 
@@ -51,7 +51,7 @@ pub struct Producer {
     next: u64,
     retry: VecDeque<Job>,
     next_at: Instant,
-    /// Nothing is sent before.
+    /// The producer is paused until then.
     rests_until: Instant,
     winding_down: bool,
 }
@@ -73,8 +73,7 @@ impl std::fmt::Debug for Job {
 }
 
 impl Producer {
-    /// Makes a producer; `number` keeps its values apart from those of all others, and decides which of the nodes it asks
-    /// first.
+    /// Creates a producer; `number` makes its values unique and selects the bootstrap node.
     #[must_use]
     pub fn new(number: u32, nodes: usize, profile: ProducerProfile, mut stream: Stream) -> Self {
         let versions = Versions::for_nodes(nodes, &mut stream);
@@ -132,7 +131,7 @@ impl Producer {
         self.retry.push_back(job);
     }
 
-    /// Returns the next batch to be sent again for each node that takes one more request.
+    /// Returns the next batch to retry for each node that has room for a request.
     fn next_retries(&self) -> impl Iterator<Item = (usize, &Job)> {
         let mut nodes = Vec::new();
         self.retry.iter().enumerate().filter(move |(_, job)| {
@@ -178,14 +177,13 @@ impl Producer {
         }
     }
 
-    /// Whether the topic that a batch is for is gone, and another has its name.
+    /// Whether a batch's topic has been deleted and recreated.
     fn is_over(&self, job: &Job) -> bool {
         let named = self.router.named(job.target, self.profile.by_id);
         named.topic_id != job.named.topic_id
     }
 
-    /// Returns the targets that take batches: of others no leader can be reached, or too many batches wait already, as Kafka's
-    /// adaptive partitioning avoids them.
+    /// Returns the partitions with a reachable leader and a short backlog, like Kafka's adaptive partitioning.
     fn available(&self) -> Vec<usize> {
         let waiting = |target| self.retry.iter().filter(|job| job.target == target).count();
         let targets = 0..self.profile.targets.len();
@@ -243,7 +241,7 @@ impl Producer {
         let timeout_ms = i32::try_from(limit).unwrap_or(i32::MAX);
         let answered = acks != Acks::None;
         let node = self.router.leader(job.target).unwrap_or_default();
-        // The broker may use up its time-out and must then answer; the slack is for the way.
+        // The broker must respond by its timeout; the slack covers network delay.
         let purpose = answered.then_some(job);
         self.router
             .send(now, node, limit + SLACK_MS, purpose, |id| {
@@ -303,7 +301,7 @@ impl Client for Producer {
     }
 }
 
-/// The outcome code of a lost connection; no code of the protocol.
+/// A pseudo error code for a disconnect.
 pub(super) const DISCONNECTED: i16 = -2;
 const SLACK_MS: u64 = 2_000;
 /// How many batches of one partition may wait to be sent again.

@@ -18,10 +18,10 @@ use crate::{
     random::Stream,
 };
 
-/// How a reader behaves.
+/// A reader's settings.
 #[derive(Clone, Debug)]
 pub struct ReaderProfile {
-    /// What it reads.
+    /// The partitions to read.
     pub targets: Vec<Target>,
     /// `fetch.max.wait.ms`.
     pub max_wait_ms: u64,
@@ -29,13 +29,13 @@ pub struct ReaderProfile {
     pub max_bytes: u64,
     /// Milliseconds between polls that found something.
     pub pause_ms: (u64, u64),
-    /// How many polls in a thousand are preceded by a question for start and end.
+    /// How many polls per thousand are preceded by ListOffsets for the log start and end.
     pub bounds_permille: u32,
     /// Its rack (`client.rack`): it reads from the replica that the leader names.
     pub rack: Option<String>,
-    /// It believes a follower, too, that its position is out of range, as clients did before KIP-392.
+    /// Whether it trusts OFFSET_OUT_OF_RANGE from a follower, as clients did before KIP-392.
     pub believes_followers: bool,
-    /// Whether it names topics by their ids; it asks for no start or end then, for that goes by name.
+    /// Whether it uses topic ids. It then sends no ListOffsets, which takes only names.
     pub by_id: bool,
 }
 
@@ -46,11 +46,11 @@ pub struct Reader {
     versions: Versions,
     router: Router<Job>,
     positions: Vec<i64>,
-    /// The topics that the positions are of, where they are named by id.
+    /// The topic id of each position, if ids are used.
     topic_ids: Vec<Option<Uuid>>,
-    /// Positions in topics whose names are another's now.
+    /// Positions in other incarnations of recreated topics.
     left: BTreeMap<(usize, Option<Uuid>), i64>,
-    /// Replicas that leaders named to read from.
+    /// The preferred read replicas.
     replicas: Vec<Option<usize>>,
     turn: usize,
     next_at: Instant,
@@ -76,7 +76,7 @@ enum Job {
 }
 
 impl Reader {
-    /// Makes a reader; `number` decides which of the nodes it asks first.
+    /// Creates a reader; `number` selects the bootstrap node.
     #[must_use]
     pub fn new(number: usize, nodes: usize, profile: ReaderProfile, mut stream: Stream) -> Self {
         let mut versions = Versions::for_nodes(nodes, &mut stream);
@@ -185,7 +185,7 @@ impl Reader {
         self.router.note_on(self.topic_ids[target], polled);
     }
 
-    /// Returns a target as it is named in the requests for its present position.
+    /// Returns a target with the topic id of its current position.
     fn named(&self, target: usize) -> Target {
         Target {
             topic_id: self.topic_ids[target],
@@ -193,12 +193,12 @@ impl Reader {
         }
     }
 
-    /// A topic that has taken the name of another is read from its start.
+    /// Switches to a recreated topic, and reads it from the start.
     fn follow_name(&mut self, target: usize) {
         let topic_id = self.router.named(target, self.profile.by_id).topic_id;
         let before = std::mem::replace(&mut self.topic_ids[target], topic_id);
         if before != topic_id {
-            // A broker that is behind may name the old one once more.
+            // A broker with stale metadata may return the old topic id again.
             self.left.insert((target, before), self.positions[target]);
             self.positions[target] = self.left.remove(&(target, topic_id)).unwrap_or(0);
             self.replicas[target] = None;
@@ -294,7 +294,7 @@ impl Reader {
     }
 }
 
-/// Where to read on after an answer: past its last whole batch.
+/// Returns the offset after the last complete batch of a response.
 pub(super) fn next_position(mut bytes: &[u8]) -> i64 {
     let mut next = 0;
     while let Some(header) = BatchHeader::read(bytes) {

@@ -1,4 +1,4 @@
-//! An operator who deletes a topic and creates it anew under its name.
+//! An admin client that deletes and recreates a topic.
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -17,7 +17,7 @@ use crate::{
     random::Stream,
 };
 
-/// The client that does so. Once it has asked for the deletion it goes on until the new topic is there.
+/// Recreates one topic. Once it has requested the deletion, it retries until the new topic exists.
 #[derive(Debug)]
 pub struct Recreation {
     topic: TopicPlan,
@@ -31,7 +31,7 @@ pub struct Recreation {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    /// Nothing is asked for yet: the topic's id is to be found out.
+    /// Looking up the topic id.
     Finding,
     Deleting(Uuid),
     Creating,
@@ -45,7 +45,7 @@ enum Job {
 }
 
 impl Recreation {
-    /// Makes the operator who does it to the topic of a partition; `number` decides which of the nodes is asked first.
+    /// Creates the client for a partition's topic; `number` selects the bootstrap node.
     #[must_use]
     pub fn new(
         (number, nodes): (usize, usize),
@@ -70,7 +70,7 @@ impl Recreation {
             Job::Create => self.versions.created(bytes).map(Option::unwrap_or_default),
         };
         match (job, code) {
-            // Somebody else may have deleted it meanwhile, or this operator, who did not hear the answer.
+            // Another client may have deleted it, or an earlier attempt whose response was lost.
             (Job::Delete, Ok(0 | UNKNOWN_TOPIC_ID)) => {
                 self.step = Step::Creating;
                 self.next_at = now.instant.plus_millis(self.pause_ms);
@@ -179,9 +179,8 @@ impl Client for Recreation {
     }
 }
 
-/// UNKNOWN_TOPIC_ID.
 const UNKNOWN_TOPIC_ID: i16 = 100;
-/// INVALID_REPLICATION_FACTOR: brokers that were never heard of take no replica.
+/// INVALID_REPLICATION_FACTOR: too few brokers have registered.
 const TOO_FEW_BROKERS: i16 = 38;
-/// How long an operator waits for one answer.
+/// The request timeout.
 const LIMIT_MS: u64 = 10_000;

@@ -1,6 +1,6 @@
-//! Which node leads what, and a connection to each: requests go to leaders, as Kafka's clients send them.
+//! Caches metadata and routes requests to partition leaders, as Kafka's clients do.
 //!
-//! With a single node there is nothing to find out, and nothing is asked.
+//! With a single node it requests no metadata, unless it needs topic ids.
 
 use std::{collections::VecDeque, fmt};
 
@@ -20,27 +20,25 @@ use crate::{
     random::Stream,
 };
 
-/// Connections to all nodes, and who leads what.
 #[derive(Debug)]
 pub(super) struct Router<T> {
     targets: Vec<Target>,
     versions: Versions,
-    /// By node; those of nodes that nobody needed yet have not begun.
+    /// By node index. Each connects on first use.
     sessions: Vec<Session<Ask<T>>>,
     home: usize,
     known: Vec<Option<Found>>,
     brokers: usize,
-    /// Something of what is known is wrong or missing.
+    /// The cached metadata needs a refresh.
     is_stale: bool,
     is_asking: bool,
     ask_at: Instant,
-    /// Requests of the workload under way.
+    /// The number of in-flight workload requests.
     working: usize,
     out: VecDeque<ClientOutput>,
     stream: Stream,
 }
 
-/// What a request on a session is for.
 enum Ask<T> {
     Metadata,
     Work(T),
@@ -55,12 +53,11 @@ impl<T: fmt::Debug> fmt::Debug for Ask<T> {
     }
 }
 
-/// News of the workload's requests.
+/// The outcome of a workload request.
 #[derive(Debug)]
 pub(super) enum News<T> {
-    /// A request was answered.
     Answer(T, Bytes),
-    /// The connection is gone: nobody knows whether the request was executed.
+    /// The connection was lost, so the request may or may not have been executed.
     Lost(T),
 }
 
@@ -127,7 +124,7 @@ impl<T: fmt::Debug> Router<T> {
         &self.targets[target]
     }
 
-    /// Returns a target with its topic's id, if requests are to name that.
+    /// Returns a target, with its topic id if `by_id`.
     pub(super) fn named(&self, target: usize, by_id: bool) -> Target {
         let topic_id = self.found(target).map(|found| found.topic_id);
         Target {
@@ -144,7 +141,7 @@ impl<T: fmt::Debug> Router<T> {
         self.sessions.len()
     }
 
-    /// Returns how many brokers the last answer named.
+    /// Returns the number of brokers in the last Metadata response.
     pub(super) const fn brokers(&self) -> usize {
         self.brokers
     }
@@ -153,12 +150,10 @@ impl<T: fmt::Debug> Router<T> {
         self.known[target]
     }
 
-    /// Returns the leader of a target, as far as it is known.
     pub(super) fn leader(&self, target: usize) -> Option<usize> {
         self.known[target]?.leader
     }
 
-    /// Returns how many requests of the workload are under way.
     pub(super) const fn working(&self) -> usize {
         self.working
     }
@@ -171,7 +166,7 @@ impl<T: fmt::Debug> Router<T> {
         self.sessions.get(node).is_some_and(Session::is_open)
     }
 
-    /// Returns a node that can be asked what any node answers.
+    /// Returns a node for a request that any broker can serve.
     pub(super) fn anyone(&self) -> Option<usize> {
         let from_home = (self.home..self.nodes()).chain(0..self.home);
         from_home.into_iter().find(|node| self.is_open(*node))
@@ -186,7 +181,7 @@ impl<T: fmt::Debug> Router<T> {
         self.out.push_back(ClientOutput::Note(note));
     }
 
-    /// Notes something about the topic of this id, if there is one, whoever has its name.
+    /// Records a history entry, for a specific topic id if one is given.
     pub(super) fn note_on(&mut self, topic_id: Option<Uuid>, note: Note) {
         self.out.push_back(match topic_id {
             Some(topic_id) => ClientOutput::NoteOn(topic_id, note),
@@ -198,7 +193,7 @@ impl<T: fmt::Debug> Router<T> {
         self.out.pop_front()
     }
 
-    /// A node said that it does not lead a target, or does not know it: somebody is asked soon.
+    /// Schedules a metadata refresh after an error that indicates stale metadata.
     pub(super) fn misled(&mut self, now: Now) {
         if self.nodes() > 1 && !self.is_stale {
             self.is_stale = true;
@@ -207,7 +202,7 @@ impl<T: fmt::Debug> Router<T> {
         }
     }
 
-    /// Begins a connection to a node, if there was none so far.
+    /// Connects to a node on first use.
     pub(super) fn begin(&mut self, now: Now, node: usize) {
         let session = &mut self.sessions[node];
         if !session.has_begun() {
@@ -225,7 +220,7 @@ impl<T: fmt::Debug> Router<T> {
         }
     }
 
-    /// Sends a request to a node; `frame` writes it under a correlation id. `purpose` is `None` where no answer comes.
+    /// Sends the request that `frame` encodes with a correlation id. `purpose` is `None` if no response is expected.
     pub(super) fn send(
         &mut self,
         now: Now,
@@ -243,7 +238,6 @@ impl<T: fmt::Debug> Router<T> {
         self.collect(node);
     }
 
-    /// Takes what happened to a connection.
     pub(super) fn handle(&mut self, now: Now, input: ClientInput) -> Vec<News<T>> {
         let mut news = Vec::new();
         match &input {
@@ -299,7 +293,7 @@ impl<T: fmt::Debug> Router<T> {
         }
     }
 
-    /// Asks who leads what, if that is to be asked.
+    /// Sends a Metadata request if one is due.
     pub(super) fn refresh(&mut self, now: Now) {
         if !self.is_stale || self.is_asking || self.ask_at > now.instant {
             return;
@@ -334,7 +328,7 @@ impl<T: fmt::Debug> Router<T> {
             let Some(found) = found else {
                 continue;
             };
-            // A node that lags behind tells old news (KIP-320), unless the topic was made again.
+            // Ignore older leader epochs from a lagging broker (KIP-320), unless the topic was recreated.
             let is_old = known
                 .is_some_and(|known| known.epoch > found.epoch && known.topic_id == found.topic_id);
             if !is_old {
@@ -352,7 +346,7 @@ impl<T: fmt::Debug> Router<T> {
         }
     }
 
-    /// Takes what a session wants done.
+    /// Collects a session's outputs.
     fn collect(&mut self, node: usize) {
         while let Some(output) = self.sessions[node].poll_output() {
             self.out.push_back(output);

@@ -1,4 +1,4 @@
-//! One connection of a client: dialled again after it is lost, requests answered in order, each within its limit.
+//! One client connection: it reconnects, matches responses to requests in order, and enforces request timeouts.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use crate::{
     random::Stream,
 };
 
-/// A connection to one node; `T` says what a request was for.
+/// A connection to one node; `T` is the context of a request.
 #[derive(Debug)]
 pub(super) struct Session<T> {
     node: usize,
@@ -20,7 +20,7 @@ pub(super) struct Session<T> {
     open: bool,
     connected: Instant,
     last_response: Instant,
-    /// When to give up dialling, or to dial again.
+    /// The connect timeout, or the end of the reconnect backoff.
     turn: Instant,
     next_link: u32,
     next_correlation: i32,
@@ -28,7 +28,7 @@ pub(super) struct Session<T> {
     out: VecDeque<ClientOutput>,
     failures: u32,
     begun: bool,
-    /// How often a connection was lost or did not come about.
+    /// The number of disconnects and failed connects.
     losses: u64,
 }
 
@@ -40,14 +40,12 @@ struct Request<T> {
     deadline: Instant,
 }
 
-/// News from a session.
 #[derive(Debug)]
 pub(super) enum News<T> {
     /// Requests can be sent.
     Open,
-    /// A request was answered.
     Answer(T, Bytes),
-    /// The connection is gone: nobody knows whether the request was executed.
+    /// The connection was lost, so the request may or may not have been executed.
     Lost(T),
 }
 
@@ -116,7 +114,7 @@ impl<T: std::fmt::Debug> Session<T> {
         self.out.pop_front()
     }
 
-    /// Sends a request; `frame` writes it under a correlation id. `purpose` is `None` where no answer comes.
+    /// Sends the request that `frame` encodes with a correlation id. `purpose` is `None` if no response is expected.
     pub(super) fn send(
         &mut self,
         now: Now,
@@ -140,7 +138,6 @@ impl<T: std::fmt::Debug> Session<T> {
         self.out.push_back(ClientOutput::Send(link, frame));
     }
 
-    /// Takes what happened to the connection.
     pub(super) fn handle(
         &mut self,
         now: Now,

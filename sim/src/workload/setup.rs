@@ -1,4 +1,4 @@
-//! Makes the topics of a scenario and waits until each partition answers.
+//! Creates a scenario's topics and waits until each partition is served.
 
 use seedlog_core::time::{Instant, Now};
 
@@ -13,29 +13,29 @@ use crate::{
     random::Stream,
 };
 
-/// A topic to make.
+/// A topic to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicPlan {
     /// Its name.
     pub name: String,
-    /// How many partitions.
+    /// The partition count.
     pub partitions: i32,
-    /// How many copies.
+    /// Replicas per partition.
     pub replication_factor: i16,
-    /// `min.insync.replicas`, as its configuration says.
+    /// The configured `min.insync.replicas`.
     pub min_isr: usize,
     /// Its configuration, by Kafka's names.
     pub configs: Vec<(String, String)>,
 }
 
-/// The client that makes the topics, once all brokers are registered, and waits until all their copies are in sync.
+/// The client that creates the topics once all brokers are registered, and waits for full ISRs.
 #[derive(Debug)]
 pub struct SetUp {
     topics: Vec<TopicPlan>,
     targets: Vec<Target>,
     versions: Versions,
     router: Router<Job>,
-    /// Topics exist; so many partitions answered.
+    /// The number of partitions that have responded; `None` until the topics exist.
     answered: Option<usize>,
     next_at: Instant,
 }
@@ -98,13 +98,13 @@ impl SetUp {
         Ok(())
     }
 
-    /// Returns the node to ask next, if anything can be asked.
+    /// Returns the destination of the next request, if one can be sent.
     fn next_node(&self) -> Option<usize> {
         if self.router.working() > 0 || self.is_idle() {
             return None;
         }
         let node = match self.answered {
-            // A topic wants so many copies as there are brokers only when all are known.
+            // The replication factor may need every broker, so wait until all are registered.
             None if self.router.brokers() < self.router.nodes() => None,
             None => self.router.anyone(),
             Some(answered) => {
@@ -116,7 +116,7 @@ impl SetUp {
         node.filter(|node| self.router.is_open(*node))
     }
 
-    /// What is missing is known only by asking again.
+    /// Whether progress needs a metadata refresh.
     fn waits_for_news(&self) -> bool {
         let is_short = self.router.brokers() < self.router.nodes();
         let is_lagging = |target| {

@@ -1,4 +1,4 @@
-//! Requests as frames, answers as plain values.
+//! Encodes the workloads' requests and decodes their responses.
 
 use bytes::Bytes;
 use seedlog_core::{
@@ -23,21 +23,21 @@ use crate::{
     random::Stream,
 };
 
-/// A partition to talk about.
+/// The partition that a request addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// Its place in the scenario.
+    /// Its index in the scenario.
     pub place: Place,
     /// Its topic.
     pub topic: String,
     /// Its number.
     pub partition: i32,
-    /// The topic's id, where requests are to name that and no name (KIP-516).
+    /// The topic id, if requests use it instead of the name (KIP-516).
     pub topic_id: Option<Uuid>,
 }
 
 impl Target {
-    /// Names the partition of a place.
+    /// Creates the target for a partition index.
     #[must_use]
     pub fn new(places: &Places, place: Place) -> Self {
         let partition = places::real(places.partition(place));
@@ -49,7 +49,7 @@ impl Target {
         }
     }
 
-    /// Returns the name that a request gives the topic: none beside an id.
+    /// Returns the topic name for a request, which is empty if the id is used.
     fn name(&self) -> KafkaString {
         let name = if self.topic_id.is_some() {
             String::new()
@@ -63,7 +63,7 @@ impl Target {
         self.topic_id.unwrap_or(Uuid::ZERO).into()
     }
 
-    /// Whether an answer is about the topic.
+    /// Whether a response entry refers to this topic.
     fn is(&self, name: &KafkaString, id: KafkaUuid) -> bool {
         match self.topic_id {
             Some(own) => Uuid::from(id) == own,
@@ -72,7 +72,7 @@ impl Target {
     }
 }
 
-/// The versions that one client speaks where it names topics; where it gives their ids, the first one that can, or one after it.
+/// One client's API versions. With topic ids it uses the first version that supports them, or a later one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Versions {
     produce: i16,
@@ -80,11 +80,11 @@ pub(super) struct Versions {
     list_offsets: i16,
     create_topics: i16,
     metadata: i16,
-    /// Whether it says in which epoch it believes that a leader leads.
+    /// Whether requests carry the current leader epoch.
     is_fenced: bool,
 }
 
-/// What a client knows of a target.
+/// The cached metadata of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Found {
     pub(super) leader: Option<usize>,
@@ -115,7 +115,7 @@ impl Found {
     }
 }
 
-/// What a Metadata answer told.
+/// A decoded Metadata response.
 #[derive(Clone, Debug)]
 pub(super) struct Described {
     pub(super) brokers: Vec<usize>,
@@ -123,7 +123,6 @@ pub(super) struct Described {
     pub(super) found: Vec<Option<Found>>,
 }
 
-/// How a fetch asks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchOptions<'a> {
     pub(super) max_wait_ms: i32,
@@ -132,14 +131,14 @@ pub(super) struct FetchOptions<'a> {
     pub(super) rack: Option<&'a str>,
 }
 
-/// What a fetch told.
+/// A decoded Fetch response.
 #[derive(Clone, Debug)]
 pub(super) struct Fetched {
     pub(super) code: i16,
     pub(super) high_watermark: i64,
     pub(super) log_start: i64,
     pub(super) records: Bytes,
-    /// Where the leader would rather have it read (KIP-392).
+    /// The preferred read replica (KIP-392).
     pub(super) read_replica: Option<usize>,
 }
 
@@ -176,7 +175,7 @@ impl Versions {
         target.topic_id.map_or(self.fetch, |_| by_id)
     }
 
-    /// Makes fetches know racks.
+    /// Selects a Fetch version that supports racks.
     pub(super) fn with_racks(mut self) -> Self {
         self.fetch = self.fetch.max(11);
         self
@@ -250,7 +249,7 @@ impl Versions {
         frame(self.produce_of(target), correlation, &request)
     }
 
-    /// Reads a produce answer; `Err` says what is wrong with it.
+    /// Decodes a Produce response; `Err` describes a protocol violation.
     pub(super) fn produced(self, bytes: &Bytes, target: &Target) -> Result<Outcome, String> {
         let answer = decode::<ProduceRequestData>(self.produce_of(target), bytes)?;
         let mut topics = answer.responses.iter();
@@ -332,7 +331,7 @@ impl Versions {
         Ok(Fetched {
             code: part.error_code,
             high_watermark: part.high_watermark,
-            // Versions before 5 do not say it.
+            // Versions before 5 lack this field.
             log_start: if self.fetch_of(target) < 5 {
                 -1
             } else {
@@ -367,7 +366,7 @@ impl Versions {
         frame(self.list_offsets, correlation, &request)
     }
 
-    /// Reads a ListOffsets answer: the offset, or the error code.
+    /// Decodes a ListOffsets response into the offset or the error code.
     pub(super) fn listed(self, bytes: &Bytes, target: &Target) -> Result<Result<i64, i16>, String> {
         let answer = decode::<ListOffsetsRequestData>(self.list_offsets, bytes)?;
         let topic = answer
@@ -414,7 +413,7 @@ impl Versions {
         frame(self.create_topics, correlation, &request)
     }
 
-    /// Reads a CreateTopics answer: the first error that is not "exists already".
+    /// Returns the first error other than TOPIC_ALREADY_EXISTS in a CreateTopics response.
     pub(super) fn created(self, bytes: &Bytes) -> Result<Option<i16>, String> {
         let answer = decode::<CreateTopicsRequestData>(self.create_topics, bytes)?;
         let mut codes = answer.topics.iter().map(|topic| topic.error_code);
@@ -446,14 +445,13 @@ const TOPIC_ALREADY_EXISTS: i16 = 36;
 /// OFFSET_OUT_OF_RANGE.
 pub(super) const OUT_OF_RANGE: i16 = 1;
 
-/// Whether Kafka's producer sends again after this error.
+/// Whether Kafka's producer retries after this error.
 pub(super) fn is_retriable(code: i16) -> bool {
     ErrorCode::from_code(code).is_some_and(ErrorCode::is_retriable)
 }
 
-/// Whether an error says that what the client knows of leaders is wrong or missing: UNKNOWN_TOPIC_OR_PARTITION,
-/// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, FENCED_LEADER_EPOCH,
-/// UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID.
+/// Whether an error indicates stale metadata: UNKNOWN_TOPIC_OR_PARTITION, LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER,
+/// REPLICA_NOT_AVAILABLE, KAFKA_STORAGE_ERROR, FENCED_LEADER_EPOCH, UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC_ID, INCONSISTENT_TOPIC_ID.
 pub(super) fn is_misled(code: i16) -> bool {
     matches!(code, 3 | 5 | 6 | 9 | 56 | 74 | 75 | 100 | 103)
 }

@@ -46,7 +46,7 @@ struct GroupCheckers {
     progress: Progress,
 }
 
-/// The reference model, the present, and where findings go.
+/// The reference model, the current time, and the sink for findings.
 pub(super) struct Context<'a> {
     pub(super) ghost: &'a Ghost,
     pub(super) moment: Moment,
@@ -220,7 +220,7 @@ fn may_have_lost_data(model: &Ghost, place: Place, since: SimTime) -> bool {
     model.may_have_lost(place, since) || model.is_corrupt_everywhere(place) || model.is_beyond_any()
 }
 
-/// Whether the healed cluster must serve a partition, and no node that stays cut off holds clients by claiming to lead it.
+/// Whether the healed cluster must serve a partition, and no isolated stale leader holds on to its clients.
 fn is_available(model: &Ghost, place: Place) -> bool {
     let mut replicas = model.copies(place).iter();
     let has_stranded_leader = replicas

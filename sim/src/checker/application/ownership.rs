@@ -24,7 +24,7 @@ pub(super) struct Ownership {
 
 #[derive(Debug, Default)]
 struct Tenure {
-    /// Each partition, and since when.
+    /// When each partition was acquired.
     owns: BTreeMap<Place, SimTime>,
     confirmed_at: SimTime,
     /// When it first got an assignment, or sent the request that did.

@@ -1,4 +1,4 @@
-//! Constructed replicas beside a committed log.
+//! Constructed replicas, compared with a committed log.
 
 use super::*;
 use crate::checker::{bench::log_of_epochs, fencing::Fencing};

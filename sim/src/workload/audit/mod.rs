@@ -35,7 +35,7 @@ use crate::{
     random::Stream,
 };
 
-/// What an audit is told about the run.
+/// The parameters of one audit.
 #[derive(Debug)]
 pub(crate) struct AuditPlan {
     pub(crate) audit: Audit,

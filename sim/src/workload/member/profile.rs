@@ -1,4 +1,4 @@
-//! What stays the same over all processes of a member: its group, subscription and API versions.
+//! The member settings that outlive restarts: group, subscription and API versions.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ pub(super) struct Profile {
     pub(super) instance: Option<KafkaString>,
     pub(super) protocol: Protocol,
     pub(super) versions: GroupVersions,
-    /// Indexed by place.
+    /// By partition index.
     targets: Vec<Target>,
 }
 
@@ -92,7 +92,7 @@ impl Profile {
         topics.map(|targets| (targets[0].topic.clone().into(), targets))
     }
 
-    /// Groups partitions by topic: its name, its first place, and the partition numbers.
+    /// Groups partitions by topic: its name, its first partition index, and the partition numbers.
     pub(super) fn by_topic(
         &self,
         places: &BTreeSet<Place>,

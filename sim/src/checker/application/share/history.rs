@@ -1,4 +1,4 @@
-//! What the members of a share group were told about each record.
+//! Checks the deliveries and acknowledgements of each record in a share group.
 
 use std::{collections::BTreeMap, ops::Range};
 
