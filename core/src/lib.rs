@@ -8,8 +8,8 @@
 //! `seedlog` drives these machines with tokio, and `seedlog-sim` drives them through simulated failures. [`storage`] and
 //! [`broker`] state what a driver must guarantee.
 //!
-//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Input`]s and [`broker::Output`]s, and
-//! [`log::Log`], which decides every byte in a partition directory.
+//! **Read first** [`broker::Broker`], the outer machine with its [`broker::Input`]s and [`broker::Output`]s. These docs
+//! show the modules that a driver or a client needs. The others are public for Seedlog's own crates, and hidden.
 //!
 //! The core of a driver:
 //!
@@ -32,30 +32,44 @@
 //!
 //! Machines are modules; each documents its responsibility, its states, and what its host must guarantee. They exchange owned
 //! messages, and [`broker`] routes between them.
+
 mod acl;
 pub mod batch;
 mod boundary;
 pub mod broker;
 pub mod client;
 mod cluster;
+#[doc(hidden)]
 pub mod config;
+#[doc(hidden)]
 pub mod controller;
 mod coordinator;
 pub mod event;
+#[doc(hidden)]
 pub mod forwarding;
+#[doc(hidden)]
 pub mod frontend;
 pub mod ids;
+#[doc(hidden)]
 pub mod log;
+#[doc(hidden)]
 pub mod logdir;
+#[doc(hidden)]
 pub mod peer;
+#[doc(hidden)]
 pub mod planted;
 pub mod protocol;
+#[doc(hidden)]
 pub mod raft;
+#[doc(hidden)]
 pub mod recording;
+#[doc(hidden)]
 pub mod recover;
 mod replica_manager;
+#[doc(hidden)]
 pub mod replication;
 mod request;
+#[doc(hidden)]
 pub mod security;
 mod share;
 pub mod storage;

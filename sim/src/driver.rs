@@ -9,7 +9,7 @@ use crate::{cluster::Cluster, time::SimTime};
 
 #[cfg(all(feature = "madsim", not(madsim), not(doc)))]
 compile_error!(
-    r#"seedlog-sim needs `--cfg madsim`. The book's page "Testing your application" sets it for simulated tests alone.
+    r#"seedlog-sim needs `--cfg madsim`. The book's page "The Rust test kit" sets it for simulated tests alone.
 
 To set it for every build, release builds included, add these lines to .cargo/config.toml in the root of your workspace:
 

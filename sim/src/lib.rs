@@ -1,4 +1,4 @@
-//! Seedlog's deterministic simulator: the real broker, on a network, disks and clocks that go wrong.
+//! Seedlog's deterministic simulator: the real broker, on a simulated network, disks and clocks with injected faults.
 //!
 //! One event queue in virtual time drives brokers, clients and faults. A run is a pure function of a scenario and a seed; its
 //! [`report`] ends with the line that replays it, and its digest says whether two runs were the same.
@@ -6,12 +6,12 @@
 //! To test an application of your own, start at the module `kit`.
 //!
 //! **What it is not.** It does not mock the broker: the machines are those that the node runs, behind the trait [`node::Node`], of
-//! which several releases can take part in one run. It knows nothing that a broker believes about itself but its versioned probe:
-//! checkers rest on what clients were told and on what the model disks hold. It is no part of any release; the package `seedlog`
-//! never links it.
+//! which several releases can take part in one run. Checkers read only client histories, the simulated disks and each broker's
+//! versioned probe. The package `seedlog` never links this crate.
 //!
-//! **Read first** [`scenario::Scenario`], which says what is set up, what works on it and what goes wrong, and
+//! **Read first** [`scenario::Scenario`], which describes the cluster, its workload and its faults, and
 //! [`plan::Plan`], the faults as data. Then [`checker`] for what must hold, and [`disk`] for what a power loss may do.
+//! Modules that are public only for Seedlog's own crates are hidden from these docs.
 //!
 //! ```
 //! use seedlog_sim::{broker::today, disk::Survival, history::Acks, plan::Fault, scenario::{Producers, Rule, Scenario}};
@@ -34,34 +34,51 @@
 mod aim;
 mod application;
 mod audit;
+#[doc(hidden)]
 pub mod batch;
 pub mod broker;
+#[doc(hidden)]
 pub mod budget;
 pub mod checker;
+#[doc(hidden)]
 pub mod client;
+#[doc(hidden)]
 pub mod clock;
+#[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
 pub mod digest;
 pub mod disk;
+#[doc(hidden)]
 pub mod driver;
+#[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
 pub mod ghost;
 mod glob;
+#[doc(hidden)]
 pub mod group;
 mod guard;
 pub mod history;
 mod kind;
 #[cfg(all(feature = "madsim", madsim))]
 pub mod kit;
+#[doc(hidden)]
 pub mod marks;
+#[doc(hidden)]
 pub mod nemesis;
+#[doc(hidden)]
 pub mod network;
+#[doc(hidden)]
 pub mod node;
 mod order;
+#[doc(hidden)]
 pub mod places;
 pub mod plan;
+#[doc(hidden)]
 pub mod random;
 pub mod report;
+#[doc(hidden)]
 pub mod run;
 pub mod scenario;
 mod share;
@@ -71,7 +88,10 @@ pub mod time;
 mod timeline;
 #[cfg(test)]
 mod toy;
+#[doc(hidden)]
 pub mod trace;
+#[doc(hidden)]
 pub mod transaction;
 mod trigger;
+#[doc(hidden)]
 pub mod workload;

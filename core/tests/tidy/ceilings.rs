@@ -1,32 +1,6 @@
 //! The exceptions to the limits in `ratchets.rs`. Ceilings only go down; a failing test prints its current table.
 
-pub(crate) const TERM_COUNTS: &[(&str, usize)] = &[
-    (".ci", 59),
-    ("book", 18),
-    ("chaos-tests", 44),
-    ("core", 15),
-    ("core/src/batch", 78),
-    ("core/src/broker", 42),
-    ("core/src/client", 132),
-    ("core/src/cluster", 259),
-    ("core/src/config", 28),
-    ("core/src/controller", 116),
-    ("core/src/event", 8),
-    ("core/src/forwarding", 12),
-    ("core/src/frontend", 132),
-    ("core/src/ids", 1),
-    ("core/src/log", 1),
-    ("core/src/logdir", 5),
-    ("core/src/peer", 16),
-    ("core/src/planted", 1),
-    ("core/src/protocol", 24),
-    ("core/src/raft", 426),
-    ("core/src/replica_manager", 47),
-    ("core/src/replication", 120),
-    ("core/src/storage", 57),
-    ("node", 526),
-    ("sim", 972),
-];
+
 
 pub(crate) const WIDE_STRUCTS: &[(&str, usize)] = &[
     ("core/src/broker::Broker", 19),

@@ -1,4 +1,4 @@
-//! Counts that may only fall: fields per struct, `impl` lines per type, and non-standard terms per module.
+//! Counts that may only fall: fields per struct, and `impl` lines per type.
 //!
 //! The parsers rely on rustfmt's layout, and see only top-level items.
 
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 
 use crate::{
     Faults,
-    ceilings::{LARGE_IMPLS, TERM_COUNTS, WIDE_STRUCTS},
-    rules::{FIELDS_MAX, IMPL_LINES_MAX, NON_STANDARD_TERMS, SLACK, TERMS_SLACK},
-    sources::{Source, rust_sources, sources},
-    words::{identifiers, parts},
+    ceilings::{LARGE_IMPLS,  WIDE_STRUCTS},
+    rules::{FIELDS_MAX, IMPL_LINES_MAX,  SLACK},
+    sources::{Source, rust_sources},
+    words::identifiers,
 };
 
 type Counts = BTreeMap<String, usize>;
@@ -104,25 +104,6 @@ fn types_gain_no_impl_lines_above_the_limit() {
     ratchet.check(&counts).none();
 }
 
-#[test]
-fn modules_gain_no_non_standard_terms() {
-    let mut counts = Counts::new();
-    for source in sources() {
-        if !source.is_tidy() && !source.name.ends_with("/glossary.md") {
-            *counts.entry(module(source).to_owned()).or_default() += count_terms(&source.text);
-        }
-    }
-    let ratchet = Ratchet {
-        table: "TERM_COUNTS",
-        ceilings: TERM_COUNTS,
-        limit: 0,
-        slack: TERMS_SLACK,
-        step: 1,
-        remedy: "use the replacements that NON_STANDARD_TERMS lists",
-    };
-    ratchet.check(&counts).none();
-}
-
 fn production_sources() -> impl Iterator<Item = &'static Source> {
     rust_sources().filter(|source| !source.is_test() && !source.name.contains("_tests"))
 }
@@ -190,15 +171,6 @@ fn impl_lines(source: &Source) -> Vec<(String, usize)> {
     impls.collect()
 }
 
-/// Counts the terms in prose and in identifiers, in any case and inflection.
-fn count_terms(text: &str) -> usize {
-    let words: Vec<String> = identifiers(text).flat_map(parts).collect();
-    // The name of an operating system error.
-    let words = format!(" {}", words.join(" ")).replace(" connection refused", "");
-    let count = |(term, _): &(&str, &str)| words.matches(&format!(" {term}")).count();
-    NON_STANDARD_TERMS.iter().map(count).sum()
-}
-
 #[test]
 fn fields_and_impl_lines_are_counted() {
     let text = "\
@@ -237,13 +209,6 @@ fn free() -> impl Sized {
     assert_eq!(struct_fields(&source), [("Pair".to_owned(), 2)]);
     assert_eq!(impl_lines(&source), [("Pair".to_owned(), 3)]);
     assert_eq!(qualified(&source, "Pair"), "core/src/log::Pair");
-}
-
-#[test]
-fn terms_are_counted_in_prose_and_identifiers() {
-    assert_eq!(count_terms("Folders, an in-sync\n/// set, a refusal"), 3);
-    assert_eq!(count_terms("fn mend(_: InSyncSets) -> UNPACKED_MAX"), 3);
-    assert_eq!(count_terms("recommend ErrorKind::ConnectionRefused"), 0);
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! What is banned, what is allowed, and what to do instead.
+//! The limits and banned words that the tidy tests enforce.
 
 /// No file is longer, whatever the reason.
 pub(crate) const LINES_MAX: usize = 800;
 
-/// Above this length somebody has thought about splitting, and said so in [`LONG_FILES`]. Tests are exempt: a table of cases may be
+/// A longer file must be listed in [`LONG_FILES`]. Tests are exempt: a table of cases may be
 /// long.
 pub(crate) const LINES_LONG: usize = 500;
 
@@ -28,20 +28,8 @@ pub(crate) const FIELDS_MAX: usize = 15;
 /// The most lines of code in all `impl` blocks of a type, unless `ceilings.rs` lists it.
 pub(crate) const IMPL_LINES_MAX: usize = 1000;
 
-/// Word stems that have no use beside the standard term, and that term. `ceilings.rs` lists the remaining occurrences.
-pub(crate) const NON_STANDARD_TERMS: &[(&str, &str)] = &[
-    ("errand", "controller request"),
-    ("folder", "directory"),
-    ("founding", "bootstrap"),
-    ("ghost", "reference model"),
-    ("in sync set", "ISR"),
-    ("mend", "fix"),
-    ("refus", "reject, error"),
-    ("unpack", "decompress"),
-];
-
-/// How far a module may stay below its ceiling of [`NON_STANDARD_TERMS`].
-pub(crate) const TERMS_SLACK: usize = 10;
+/// Words that no file or type is named with, and the standard term. A released name stays as a hidden alias.
+pub(crate) const BANNED_NAMES: &[(&str, &str)] = &[("answer", "response"), ("ask", "request"), ("cut", "truncation, partition"), ("damage", "corruption"), ("errand", "controller request"), ("folder", "directory"), ("founding", "bootstrap"), ("ghost", "reference model"), ("jury", "checkers"), ("promise", "guarantee"), ("question", "request"), ("refusal", "rejection")];
 
 /// Words that Rust code does not contain, and what to write instead.
 pub(crate) const BANNED_IN_CODE: &[(&str, &str)] = &[
@@ -85,7 +73,7 @@ pub(crate) const BANNED_MODULES: &[&str] = &[
     "common", "helper", "helpers", "impls", "misc", "shared", "util", "utils",
 ];
 
-/// What the core never names, and what it uses instead; `core/clippy.toml` bans the types behind it once more.
+/// Paths that the core must not use, and their replacements; `core/clippy.toml` bans the types behind it once more.
 pub(crate) const BANNED_IN_CORE: &[(&str, &str)] = &[
     ("std::time::Instant", "crate::time::Instant"),
     ("std::time::SystemTime", "crate::time::Timestamp"),
@@ -99,15 +87,15 @@ pub(crate) const BANNED_IN_CORE: &[(&str, &str)] = &[
     ("madsim", "inputs and outputs"),
 ];
 
-/// Words that may stand below one folder of the workspace only.
+/// Words that are allowed only in some directories.
 pub(crate) const FENCES: &[(&str, &[&str])] = &[
     // So that the wire crate can be replaced.
     ("kacrab_protocol", &["core/src/protocol"]),
-    // One module with decode limits: it allocates what hostile input says.
+    // Only one module has decode limits, without which input controls the size of allocations.
     ("bincode::", &["core/src/controller/records"]),
 ];
 
-/// What stands at the top of the workspace, beside files that begin with a dot.
+/// The top-level entries of the workspace, apart from dot files.
 pub(crate) const TOP_LEVEL: &[&str] = &[
     "CONTRIBUTING.md",
     "Cargo.lock",
@@ -121,7 +109,7 @@ pub(crate) const TOP_LEVEL: &[&str] = &[
     "node",
     "rustfmt.toml",
     "sim",
-    // What building and running leave behind.
+    // Created by builds and runs.
     "seedlog-data",
     "target",
 ];

@@ -4,7 +4,7 @@
 const HINT: &str = r#"tokio's tasks, timers and sockets do not run in a simulation. Use `Client::spawn`, `sleep` and `timeout`, or replace tokio with
 madsim-tokio, which is tokio outside a simulation. In Cargo.toml, keeping your features:
   tokio = { package = "madsim-tokio", version = "0.2" }
-See "tokio" on the book's page "Testing your application"."#;
+See "tokio" on the book's page "The Rust test kit"."#;
 
 /// Returns the remedy if this is the message of such a panic.
 pub(super) fn hint(message: &str) -> Option<&'static str> {
